@@ -3,19 +3,68 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from playwright.sync_api import Page
+from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, sync_playwright
+
+from tests.support.paths import ROOT
+from vswitchctl.time_scale import scaled
 
 CHROMIUM = "/usr/bin/chromium"
+AXE_SCRIPT = ROOT / "build/page/node_modules/axe-core/axe.min.js"
+TIMEOUT_MS = scaled(30) * 1000
 
-GRAPH = "document.querySelector('#map')._cyreg.cy"
-"""The JavaScript expression for the graph library's object."""
+FAILED_REQUEST = "Failed to load resource"
+"""The message that Chromium itself logs for a request that fails or that has an error status."""
+
+expect.set_options(timeout=TIMEOUT_MS)
+
+
+@contextmanager
+def chromium() -> Iterator[Browser]:
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
+        try:
+            yield browser
+        finally:
+            browser.close()
+
+
+@contextmanager
+def open_page(
+    browser: Browser, link: str, token: str | None = None, expected: Sequence[str] = ()
+) -> Iterator[Page]:
+    """Open the web UI, and log in if `token` is set.
+
+    Fail at the end if the console showed a warning or an error that matches no pattern in `expected`.
+    """
+    complaints: list[str] = []
+
+    def record(message: ConsoleMessage) -> None:
+        text = f"{message.text} ({message.location['url']})"
+        if message.type in ("warning", "error") and not any(re.search(pattern, text) for pattern in expected):
+            complaints.append(text)
+
+    page = browser.new_page(viewport={"width": 1440, "height": 900}, ignore_https_errors=True)
+    page.set_default_timeout(TIMEOUT_MS)
+    page.on("console", record)
+    page.on("pageerror", lambda error: complaints.append(error.stack or error.message))
+    try:
+        page.goto(link)
+        if token is not None:
+            page.locator("#token").fill(token)
+            page.locator("#token").press("Enter")
+        expect(page.locator("#live")).to_contain_text("●")
+        yield page
+    finally:
+        page.context.close()
+        assert not complaints, "\n".join(complaints)
 
 
 @contextmanager
@@ -35,15 +84,28 @@ def show(page: Page, address: str) -> None:
     page.evaluate("address => { location.hash = address }", address)
 
 
-def drawn(page: Page, selector: str) -> list[str]:
-    """Return the ids of the map's elements that match a selector of the graph library."""
-    ids: list[str] = page.evaluate(f"selector => {GRAPH}.elements(selector).map(item => item.id())", selector)
-    return ids
+def rows(page: Page | Locator, label: str) -> Locator:
+    """Return the rendered rows of the table with this label."""
+    return page.get_by_role("table", name=label, exact=True).locator("tbody tr[aria-rowindex]")
 
 
-def drawn_names(page: Page, selector: str) -> set[str]:
-    """Return the names of the matching nodes and links, without their topology."""
-    return {element_id.rpartition("/")[2] for element_id in drawn(page, selector)}
+def card(page: Page, title: str) -> Locator:
+    return page.get_by_role("region", name=title, exact=True)
+
+
+def assert_accessible(page: Page) -> None:
+    """Fail if axe-core finds a serious or critical violation in the current view."""
+    if not page.evaluate("'axe' in window"):
+        assert AXE_SCRIPT.is_file(), "axe-core is not installed; run scripts/page --tools"
+        page.evaluate(AXE_SCRIPT.read_text())
+    run_axe = "async () => (await axe.run({resultTypes: ['violations'], preload: false})).violations"
+    violations = [
+        f"{violation['id']}: {node['html']}: {node['failureSummary']}"
+        for violation in page.evaluate(run_axe)
+        if violation["impact"] in ("serious", "critical")
+        for node in violation["nodes"]
+    ]
+    assert not violations, "\n".join([page.url, *violations])
 
 
 def save_screenshot(page: Page, name: str) -> None:

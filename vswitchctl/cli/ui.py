@@ -59,7 +59,7 @@ def ui(
         typer.Option(
             "--build",
             help=(
-                "Use npm to download the JavaScript library that draws the graph in the web UI, and exit. "
+                "Build the web UI with npm, and exit. "
                 "You need this option only if npm was missing when you installed vswitchctl with pip."
             ),
         ),
@@ -67,7 +67,8 @@ def ui(
 ) -> None:
     """Open the web UI.
 
-    The web UI shows the hosts, VMs, paths, dropped packets and changes as they happen.
+    The web UI shows the health, the objects and the traffic of the site. You can also edit topologies and
+    migrate VMs there.
 
     The command serves the web UI on the loopback address until you press Ctrl-C. The printed link contains
     the access key, so do not share the link.
@@ -75,7 +76,7 @@ def ui(
     from vswitchctl.cli.common.client import Client
 
     if build:
-        _install_graph_library()
+        _build_web_ui()
         return
     address = context.daemon_at(ctx)
     _require_built()
@@ -117,21 +118,21 @@ def serve_lab_page(lab: Lab, port: int) -> None:
     _serve(httpx.AsyncClient(transport=transport, base_url="http://vswitchctl", timeout=timeout), port)
 
 
-def _install_graph_library() -> None:
-    from vswitchctl.page import graph_library
+def _build_web_ui() -> None:
+    from vswitchctl.page import bundle
 
     try:
-        graph_library.install()
-    except graph_library.DownloadError as error:
+        bundle.install()
+    except bundle.BuildError as error:
         raise UserError(f"cannot build the web UI: {error.reason}", error.remedy) from error
     print_lines(("The web UI is ready. Open it with 'vswitchctl ui'.",))
 
 
 def _require_built() -> None:
-    from vswitchctl.page.files import BUILD_REMEDY, MISSING_LIBRARY, is_built
+    from vswitchctl.page.files import BUILD_REMEDY, MISSING_FILES, is_built
 
     if not is_built():
-        raise UserError(MISSING_LIBRARY, BUILD_REMEDY)
+        raise UserError(MISSING_FILES, BUILD_REMEDY)
 
 
 def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> None:

@@ -16,9 +16,9 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from vswitchctl.page.graph_library import SCRIPT_NAME
+from vswitchctl.page.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
 
-STATIC = Path(__file__).with_name("static")
+STATIC = STATIC_DIRECTORY
 PREFIX = "/ui/"
 
 MEDIA_TYPES = {
@@ -26,6 +26,7 @@ MEDIA_TYPES = {
     ".html": "text/html",
     ".js": "text/javascript",
     ".svg": "image/svg+xml",
+    ".txt": "text/plain",
 }
 
 HEADERS = {
@@ -38,13 +39,10 @@ HEADERS = {
     "Vary": "Accept-Encoding",
 }
 
-MISSING_LIBRARY = (
-    "the graph library of the web UI is missing, because npm could not download the library during "
-    "installation"
-)
+MISSING_FILES = "the files of the web UI are missing, because npm could not build them during installation"
 BUILD_REMEDY = "install npm, for example with 'sudo apt install npm', and then run 'vswitchctl ui --build'"
 NOT_BUILT = (
-    f"The web UI is not available: {MISSING_LIBRARY}. To fix this problem, log in to the daemon's host and "
+    f"The web UI is not available: {MISSING_FILES}. To fix this problem, log in to the daemon's host and "
     f"{BUILD_REMEDY}.\n"
 )
 
@@ -64,6 +62,8 @@ def page_files() -> dict[str, PageFile]:
 
     The files are cached in memory, so that an upgrade on disk does not change the web UI of a running daemon.
     """
+    if not (STATIC / CHECKSUM_NAME).is_file():
+        return {}
     return {
         str(path.relative_to(STATIC)): _load_file(path)
         for path in sorted(STATIC.rglob("*"))
@@ -72,19 +72,15 @@ def page_files() -> dict[str, PageFile]:
 
 
 def is_built() -> bool:
-    """Check whether the web UI's graph library, Cytoscape.js, is installed.
-
-    If the library was installed after the daemon started, reload the cached files of the web UI.
-    """
-    name = f"vendor/{SCRIPT_NAME}"
-    if name not in page_files() and (STATIC / name).is_file():
+    """Check whether the web UI is built. A build that ends after the daemon has started counts too."""
+    if not page_files():
         page_files.cache_clear()
-    return name in page_files()
+    return bool(page_files())
 
 
 def _load_file(path: Path) -> PageFile:
     plain = path.read_bytes()
-    packed = gzip.compress(plain, mtime=0)
+    packed = gzip.compress(plain, compresslevel=6, mtime=0)
     return PageFile(plain, packed, MEDIA_TYPES[path.suffix], f'"{hashlib.sha256(plain).hexdigest()[:16]}"')
 
 

@@ -1,15 +1,16 @@
-"""The API route that returns all the data needed to draw a map of all topologies."""
+"""The API routes with which the web UI starts: the map of all topologies, and the role of the caller."""
 
 from __future__ import annotations
 
 from fastapi import Request
 
-from vswitchctl.api.dependencies import InventoryDep
+from vswitchctl.api.dependencies import InventoryDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.diagnostics.inventory.network_map import network_map
 from vswitchctl.model.views.map import NetworkMap
+from vswitchctl.model.views.tokens import CallerView
 
 router = noun_router("map")
 
@@ -19,3 +20,11 @@ router = noun_router("map")
 def network_picture(request: Request, inventory: InventoryDep, everywhere: EverywhereDep) -> NetworkMap:
     """Return the nodes and links of all topologies, each with its host and its overall status."""
     return network_map(inventory.details(everywhere=everywhere), request.app.state.host.name)
+
+
+@router.get("/caller")
+@access(tenants=True)
+async def caller(request: Request) -> CallerView:
+    """Return the name, the role and the tenant with which the daemon handles your requests."""
+    sender = caller_of(request)
+    return CallerView(name=sender.name, role=sender.role, tenant=str(sender.tenant or ""))

@@ -97,6 +97,16 @@ class Caller:
         return f"host {self.host}" if self.host else f"token {self.token}" if self.token else ""
 
 
+class CallerView(View):
+    """The identity and the permissions of the sender of a request."""
+
+    name: str = Field(description="The name under which the daemon logs the caller.")
+    role: Role
+    tenant: str = Field(
+        "", description="The only tenant that the caller can see. Empty if the caller can see all tenants."
+    )
+
+
 class TokenView(View):
     name: str
     id: str = Field(description="The ID of the token, which is the part of the token that is not secret.")

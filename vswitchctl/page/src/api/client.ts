@@ -1,0 +1,71 @@
+/** The typed client of the REST API. `scripts/page --check` generates the types from the OpenAPI document. */
+
+import { signal } from "@preact/signals";
+import createClient from "openapi-fetch";
+import type { components, paths } from "../../openapi";
+
+export type Schemas = components["schemas"];
+
+const TOKEN_ITEM = "vswitchctl.key";
+
+/** An error reply of the API (RFC 9457). The status is 0 if the daemon did not reply. */
+export class ApiError extends Error {
+  constructor(readonly status: number, detail: string, remedy = "", readonly findings: Record<string, unknown>[] = []) {
+    super(remedy ? `${detail}; ${remedy}` : detail);
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+export function hasStatus(error: unknown, status: number): boolean {
+  return error instanceof ApiError && error.status === status;
+}
+
+/** The API token, or the access key of `vswitchctl ui`. Only this browser tab stores it. */
+export const token = signal(sessionStorage.getItem(TOKEN_ITEM) ?? "");
+
+/** The reason why the daemon refused the last token. */
+export const refusal = signal("");
+
+export function storeToken(secret: string): void {
+  sessionStorage.setItem(TOKEN_ITEM, secret);
+  token.value = secret;
+}
+
+async function send(request: Request): Promise<Response> {
+  const secret = token.peek();
+  if (!secret) throw new ApiError(401, "you are not logged in");
+  request.headers.set("Authorization", `Bearer ${secret}`);
+  const response = await fetch(request).catch((error) => {
+    if (request.signal.aborted) throw error;
+    throw new ApiError(0, "cannot connect to the daemon", "check that the daemon and 'vswitchctl ui' are still running");
+  });
+  if (response.ok) return response;
+  const problem: Partial<Schemas["Problem"]> = await response.json().catch(() => ({}));
+  const detail = problem.detail || problem.title || response.statusText;
+  const error = new ApiError(response.status, detail, problem.remedy, problem.findings);
+  if (response.status === 401 && secret === token.peek()) {
+    refusal.value = error.message;
+    storeToken("");
+  }
+  throw error;
+}
+
+/** The API client. A request that fails throws ApiError. */
+export const api = createClient<paths>({ baseUrl: "/api/v1", headers: { Accept: "application/json" }, fetch: send });
+
+/** Return the body of a reply. */
+export async function body<Reply extends { data?: unknown }>(request: Promise<Reply>): Promise<NonNullable<Reply["data"]>> {
+  return (await request).data as NonNullable<Reply["data"]>;
+}
+
+/** An entry of the header Unreachable-Hosts, such as `"hv2";reason="it is silent"`. */
+const UNREACHABLE_HOST = /("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?/g;
+
+/** Return the hosts whose objects are missing from a list, because these hosts did not reply. */
+export function unreachableHosts(response: Response): { host: string; reason: string }[] {
+  const entries = (response.headers.get("Unreachable-Hosts") ?? "").matchAll(UNREACHABLE_HOST);
+  return [...entries].map(([, host, reason]) => ({ host: JSON.parse(host), reason: JSON.parse(reason ?? '""') }));
+}

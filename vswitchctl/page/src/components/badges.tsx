@@ -1,0 +1,32 @@
+/** Badges and notices. They always have text, so that colour is never the only sign of a state. */
+
+import type { ComponentChildren } from "preact";
+import { tenantColor } from "../state/tenants";
+
+export type Tone = "ok" | "warn" | "bad" | "info" | "neutral";
+
+const STATES: [Tone, string[]][] = [
+  ["ok", ["ok", "no fault", "in-sync", "running", "active", "finished", "done", "holds", "allow", "up", "delivered"]],
+  ["warn", ["degraded", "unknown", "warning", "pending", "stale", "bypasses", "unproven", "rolled-back", "audit"]],
+  ["bad", ["down", "failed", "error", "false", "crashed"]],
+  ["info", ["applying", "under-way", "starting", "copying", "post-copy"]],
+];
+
+export function Badge({ tone = "neutral", title, children }: { tone?: Tone; title?: string; children: ComponentChildren }) {
+  return <span class={`badge ${tone}`} title={title}>{children}</span>;
+}
+
+/** Show a status, a health or another state that the API reports. */
+export function StateBadge({ state, title }: { state: string; title?: string }) {
+  const tone = STATES.find(([, states]) => states.includes(state))?.[0];
+  return state ? <Badge tone={tone} title={title}>{state.replaceAll("-", " ")}</Badge> : null;
+}
+
+export function TenantBadge({ name }: { name: string }) {
+  if (!name) return null;
+  return <span class="tenant-badge"><span style={{ background: tenantColor(name) }} />{name}</span>;
+}
+
+export function Notice({ tone = "info", children }: { tone?: Tone; children: ComponentChildren }) {
+  return <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>{children}</div>;
+}

@@ -1,0 +1,63 @@
+/** The frame of the web UI, which shows the view that the address names. */
+
+import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
+import { messageOf, token } from "../api/client";
+import { Empty, Loading, Notice, View } from "../components";
+import { PendingConfirmations } from "../editor";
+import { watchedResources } from "../state/resource";
+import { route } from "../state/router";
+import { caller, isTenant } from "../state/session";
+import { Header } from "./header";
+import { Login } from "./login";
+import { NAVIGATION } from "./navigation";
+import { Sidebar } from "./sidebar";
+import { isLoaded, startError } from "./start";
+
+function CurrentView({ name }: { name: string }) {
+  const [error] = useErrorBoundary(reportError);
+  if (error) return <Notice tone="bad">This view failed: {messageOf(error)}. Reload the web UI to try again.</Notice>;
+  const entry = NAVIGATION.find(({ views }) => Object.hasOwn(views, name));
+  if (!entry) return <View title="Not found"><Empty>The web UI has no view at this address.</Empty></View>;
+  if (entry.isHiddenFromTenants && isTenant.value) {
+    return <View title={entry.title}><Empty>A token that is restricted to a tenant cannot open this view.</Empty></View>;
+  }
+  const Content = entry.views[name];
+  return <Content />;
+}
+
+/** Say so if any data of the current view is outdated or incomplete. */
+function DataWarnings() {
+  const resources = watchedResources.value;
+  const error = resources.map((resource) => resource.error.value).find(Boolean);
+  const missingHosts = resources.map((resource) => resource.missingHosts.value).find(Boolean);
+  if (error) return <Notice tone="bad">This view may be outdated or incomplete: {error}</Notice>;
+  return missingHosts ? <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice> : null;
+}
+
+function Shell() {
+  const main = useRef<HTMLElement>(null);
+  const { view, parts } = route.value;
+  useLayoutEffect(() => {
+    main.current?.scrollTo(0, 0);
+    // If the link that the user followed has disappeared, the keyboard continues at the top of the new view.
+    if (isLoaded.peek() && document.activeElement === document.body) main.current?.focus();
+  }, [view, parts.join("/")]);
+  return (
+    <div class="shell">
+      <button class="skip-link" onClick={() => main.current?.focus()}>Skip to the content</button>
+      <Sidebar />
+      <Header />
+      <main ref={main} tabIndex={0}>
+        <DataWarnings />
+        {isLoaded.value && <PendingConfirmations />}
+        {isLoaded.value ? <CurrentView key={view} name={view} /> : <Loading />}
+      </main>
+    </div>
+  );
+}
+
+export function App() {
+  if (!token.value) return <Login />;
+  if (caller.value) return <Shell />;
+  return <main>{startError.value ? <Notice tone="bad">{startError.value}</Notice> : <Loading />}</main>;
+}

@@ -1,0 +1,165 @@
+/**
+ * Follows the health of the network. A change of the health causes no event, so this module polls.
+ *
+ * GET /health is cheap and is polled often. GET /status groups the faults by cause, but it also runs doctor
+ * on every host.
+ */
+
+import { batch, computed, signal } from "@preact/signals";
+import { api, body, hasStatus, messageOf, unreachableHosts, type Schemas } from "../api/client";
+import { sleep } from "../api/streams";
+import { hosts, networkMap } from "./inventory";
+import { refresh } from "./resource";
+import { isTenant } from "./session";
+
+export type HealthCheck = Schemas["HealthView"];
+export type Problem = Schemas["ProblemView"];
+
+const HEALTH_INTERVAL_MS = 3000;
+const STATUS_INTERVALS_MS = { changed: 5000, unhealthy: 20_000, healthy: 60_000 };
+
+/** The health counts as unknown while a reply is this late. A silent host delays the reply by 30 seconds. */
+const LATE_TIMEOUT_MS = 6000;
+const REPLY_TIMEOUT_MS = 90_000;
+
+/** The values of the health that are faults, with the worst value first. */
+export const SEVERITIES = ["down", "degraded", "unknown"] as const;
+
+/** Return the worst health among some checks, or "" if no check reports a fault. */
+export function worstHealth(checks: readonly { health: string }[]): Problem["severity"] | "" {
+  return SEVERITIES.find((health) => checks.some((check) => check.health === health)) ?? "";
+}
+
+/** The state is "unsupported" if the daemon is too old to report health. */
+export const healthState = signal<"pending" | "known" | "failed" | "unsupported">("pending");
+export const healthError = signal("");
+export const faults = signal<HealthCheck[]>([]);
+export const status = signal<Schemas["StatusView"] | undefined>(undefined);
+export const statusError = signal("");
+export const isStatusPending = signal(true);
+
+/** The errors and warnings of doctor that are not among the problems. */
+export const doctorFindings = signal<Schemas["FindingView"][]>([]);
+
+export const outOfSync = computed(() => {
+  const differs = (object: { status: string }) => object.status !== "in-sync";
+  return {
+    hosts: hosts.data.value?.filter(differs) ?? [],
+    nodes: networkMap.data.value?.nodes.filter(differs) ?? [],
+    links: networkMap.data.value?.links.filter(differs) ?? [],
+  };
+});
+
+/** A status is outdated after any change of the faults, even if a later change restores the former faults. */
+const faultChanges = signal(0);
+const signature = computed(() => {
+  const states = Object.values(outOfSync.value).flat().map((object) => `${object.name} ${object.status}`);
+  return `${healthState.value} ${faultChanges.value} ${states}`;
+});
+const statusSignature = signal("");
+export const isStatusCurrent = computed(() => statusSignature.value === signature.value);
+
+/** Return one problem for each cause that no other cause explains, with the worst problem first. */
+export function groupByCause(checks: HealthCheck[]): Problem[] {
+  const causes = new Set(checks.filter(({ health }) => health === "down").map(({ cause }) => cause));
+  const unexplained = checks.filter((fault) => !fault.explained_by?.some((cause) => causes.has(cause)));
+  const rootFaults = unexplained.length ? unexplained : checks; // Two faults can explain each other.
+  const worstFirst = SEVERITIES.flatMap((severity) => rootFaults.filter(({ health }) => health === severity));
+  return [...Map.groupBy(worstFirst, (fault) => fault.cause).values()].map((group) => ({
+    ...group[0],
+    severity: worstHealth(group) || "unknown",
+    hosts: [...new Set(group.map((fault) => fault.host))],
+    consequences: [...new Set(group.map((fault) => fault.reason))].slice(1),
+  }));
+}
+
+/** The problems of the site. They are derived from the faults while the status is older than the faults. */
+export const problems = computed(() => {
+  const reported = status.value?.problems ?? [];
+  const coversFaults = !faults.value.length || reported.some(({ kind }) => kind !== "sync" && kind !== "doctor");
+  if (isStatusCurrent.value && coversFaults) return reported;
+  return [...groupByCause(faults.value), ...reported.filter(({ kind }) => kind === "doctor")];
+});
+
+/** Return a fault for each host that the user can see and that did not report its health. */
+function silentHostFaults(response: Response): HealthCheck[] {
+  const isVisible = (name: string) =>
+    hosts.data.peek()?.some((host) => host.name === name) || networkMap.data.peek()?.nodes.some((node) => node.host === name);
+  return unreachableHosts(response).filter(({ host }) => isVisible(host)).map(({ host, reason }) => ({
+    host, kind: "host", name: host, health: "down", cause: `host:${host}`, topology: "", entity: "", source: null,
+    blocks: [], explained_by: [], networks: [], ports: [],
+    reason: reason.includes(host) ? reason : [`host ${host} does not reply`, reason].filter(Boolean).join(": "),
+    remedy: `Check that host ${host} and its daemon are running, and that the management network of the host works.`,
+  }));
+}
+
+function setFaults(state: "known" | "unsupported", newFaults: HealthCheck[]): void {
+  const identify = (checks: HealthCheck[]) => checks.map(({ host, cause, name, health }) => `${host} ${cause} ${name} ${health}`).sort().join();
+  batch(() => {
+    if (identify(newFaults) !== identify(faults.value)) {
+      faultChanges.value++;
+      if (healthState.value !== "pending") refresh();
+    }
+    if (JSON.stringify(newFaults) !== JSON.stringify(faults.value)) faults.value = newFaults;
+    healthState.value = state;
+  });
+}
+
+/** Record that the health could not be read. The known faults stay, because they may still exist. */
+function setFailed(reason: string): void {
+  healthError.value = reason;
+  healthState.value = "failed";
+}
+
+async function readFaults(): Promise<void> {
+  const lateTimer = setTimeout(() => {
+    setFailed("a host is slow to reply");
+    void readStatusIfDue(); // GET /status has a shorter timeout, and names the silent host.
+  }, LATE_TIMEOUT_MS);
+  try {
+    const signal = AbortSignal.timeout(REPLY_TIMEOUT_MS);
+    const { data = [], response } = await api.GET("/health", { params: { query: { faults: true } }, signal });
+    setFaults("known", [...silentHostFaults(response), ...data]);
+  } catch (error) {
+    if (hasStatus(error, 404)) setFaults("unsupported", []);
+    else setFailed(messageOf(error));
+  }
+  clearTimeout(lateTimer);
+}
+
+async function readStatus(): Promise<void> {
+  const requestedSignature = signature.value;
+  const options = { signal: AbortSignal.timeout(REPLY_TIMEOUT_MS) };
+  const reply = healthState.value === "unsupported" ? undefined : await body(api.GET("/status", options));
+  status.value = reply;
+  statusSignature.value = requestedSignature;
+  // Only GET /doctor returns the texts of the warnings. That request would wait for a silent host, so the
+  // previous warnings stay while a host is down.
+  if (reply?.warnings && reply.problems.some(({ kind, severity }) => kind === "host" && severity === "down")) return;
+  const findings = !reply || reply.warnings ? await body(api.GET("/doctor", options)) : [];
+  doctorFindings.value = findings.filter(({ level, cause }) => (reply ? level === "warning" && !cause : level !== "ok"));
+}
+
+let statusTime = -Infinity;
+
+async function readStatusIfDue(): Promise<void> {
+  const hasProblem = problems.value.length > 0 || statusError.value;
+  const interval = STATUS_INTERVALS_MS[!isStatusCurrent.value ? "changed" : hasProblem ? "unhealthy" : "healthy"];
+  if (performance.now() - statusTime < interval) return;
+  statusTime = Infinity; // No further request is due until this request has ended.
+  statusError.value = isTenant.value ? "" : await readStatus().then(() => "", messageOf);
+  isStatusPending.value = false;
+  statusTime = performance.now();
+}
+
+/** Poll the health for as long as the web UI is open, but only while its tab is visible. */
+export async function watchHealth(): Promise<never> {
+  for (;;) {
+    const start = performance.now();
+    if (!document.hidden) {
+      await readFaults();
+      void readStatusIfDue();
+    }
+    await sleep(Math.max(HEALTH_INTERVAL_MS, Math.min(performance.now() - start, LATE_TIMEOUT_MS)));
+  }
+}

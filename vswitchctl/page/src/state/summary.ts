@@ -1,0 +1,45 @@
+/** The one-line summary of the site. It is green only if the health is known and nothing is wrong. */
+
+import { computed } from "@preact/signals";
+import type { Tone } from "../components";
+import { count } from "../format";
+import { doctorFindings, healthError, healthState, isStatusPending, outOfSync, problems, statusError } from "./health";
+import { hosts, networkMap } from "./inventory";
+import { isTenant } from "./session";
+
+/** The reason why the web UI cannot tell whether all is well, or "". */
+export const doubt = computed(() => {
+  if (healthState.value === "failed") return `The health of the network is unknown: ${healthError.value}`;
+  const error = statusError.value || networkMap.error.value || hosts.error.value;
+  return error && `The status of the network is unknown: ${error}`;
+});
+
+function describeTroubles(): string[] {
+  const { hosts, nodes, links } = outOfSync.value;
+  const reasons = problems.value.map((problem) => problem.reason);
+  const errors = doctorFindings.value.filter((finding) => finding.level === "error");
+  return [
+    doubt.value,
+    reasons.length > 1 ? `${reasons.length} problems: ${reasons[0]}` : reasons[0],
+    hosts.length === 1 && !reasons.length && `${hosts[0].name}: ${hosts[0].reason || hosts[0].status}`,
+    hosts.length > 1 && `${hosts.length} hosts not in sync`,
+    nodes.length === 1 && `${nodes[0].name} ${nodes[0].status}`,
+    nodes.length > 1 && `${count(nodes.length, "node")} not in sync`,
+    links.length > 0 && !nodes.length && `${count(links.length, "link")} not in sync`,
+    errors.length > 1 ? count(errors.length, "error") : errors[0]?.found,
+  ].flatMap((text) => text || []);
+}
+
+export const summary = computed((): { tone: Tone; text: string } => {
+  const troubles = describeTroubles();
+  const warningCount = doctorFindings.value.filter((finding) => finding.level === "warning").length;
+  const texts = warningCount ? [...troubles, count(warningCount, "warning")] : troubles;
+  if (texts.length) return { tone: troubles.length ? "bad" : "warn", text: texts.join(" · ") };
+  if (isStatusPending.value) return { tone: "neutral", text: "Checking the health …" };
+  if (healthState.value === "unsupported") {
+    return { tone: "neutral", text: "The network is in sync. The daemon's version is too old to report health." };
+  }
+  const nodes = count(networkMap.data.value?.nodes.length ?? 0, "node");
+  if (isTenant.value) return { tone: "ok", text: `No fault found in your ${nodes}` };
+  return { tone: "ok", text: `All is well: ${nodes} on ${count(hosts.data.value?.length ?? 0, "host")}` };
+});
