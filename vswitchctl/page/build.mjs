@@ -12,6 +12,7 @@ const { metafile } = await build({
   bundle: true,
   splitting: true,
   minify: true,
+  loader: { ".woff2": "file" },
   format: "esm",
   target: ["chrome123", "firefox128", "safari17.5"],
   legalComments: "none",

@@ -10,7 +10,12 @@ const TOKEN_ITEM = "vswitchctl.key";
 
 /** An error reply of the API (RFC 9457). The status is 0 if the daemon did not reply. */
 export class ApiError extends Error {
-  constructor(readonly status: number, detail: string, remedy = "", readonly findings: Record<string, unknown>[] = []) {
+  constructor(
+    readonly status: number,
+    detail: string,
+    remedy = "",
+    readonly findings: Record<string, unknown>[] = [],
+  ) {
     super(remedy ? `${detail}; ${remedy}` : detail);
   }
 }
@@ -40,7 +45,11 @@ async function send(request: Request): Promise<Response> {
   request.headers.set("Authorization", `Bearer ${secret}`);
   const response = await fetch(request).catch((error) => {
     if (request.signal.aborted) throw error;
-    throw new ApiError(0, "cannot connect to the daemon", "check that the daemon and 'vswitchctl ui' are still running");
+    throw new ApiError(
+      0,
+      "cannot connect to the daemon",
+      "check that the daemon and 'vswitchctl ui' are still running",
+    );
   });
   if (response.ok) return response;
   const problem: Partial<Schemas["Problem"]> = await response.json().catch(() => ({}));
@@ -54,10 +63,16 @@ async function send(request: Request): Promise<Response> {
 }
 
 /** The API client. A request that fails throws ApiError. */
-export const api = createClient<paths>({ baseUrl: "/api/v1", headers: { Accept: "application/json" }, fetch: send });
+export const api = createClient<paths>({
+  baseUrl: "/api/v1",
+  headers: { Accept: "application/json" },
+  fetch: send,
+});
 
 /** Return the body of a reply. */
-export async function body<Reply extends { data?: unknown }>(request: Promise<Reply>): Promise<NonNullable<Reply["data"]>> {
+export async function body<Reply extends { data?: unknown }>(
+  request: Promise<Reply>,
+): Promise<NonNullable<Reply["data"]>> {
   return (await request).data as NonNullable<Reply["data"]>;
 }
 
@@ -67,5 +82,8 @@ const UNREACHABLE_HOST = /("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?/g;
 /** Return the hosts whose objects are missing from a list, because these hosts did not reply. */
 export function unreachableHosts(response: Response): { host: string; reason: string }[] {
   const entries = (response.headers.get("Unreachable-Hosts") ?? "").matchAll(UNREACHABLE_HOST);
-  return [...entries].map(([, host, reason]) => ({ host: JSON.parse(host), reason: JSON.parse(reason ?? '""') }));
+  return [...entries].map(([, host, reason]) => ({
+    host: JSON.parse(host),
+    reason: JSON.parse(reason ?? '""'),
+  }));
 }

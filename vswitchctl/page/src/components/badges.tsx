@@ -6,27 +6,70 @@ import { tenantColor } from "../state/tenants";
 export type Tone = "ok" | "warn" | "bad" | "info" | "neutral";
 
 const STATES: [Tone, string[]][] = [
-  ["ok", ["ok", "no fault", "in-sync", "running", "active", "finished", "done", "holds", "allow", "up", "delivered"]],
-  ["warn", ["degraded", "unknown", "warning", "pending", "stale", "bypasses", "unproven", "rolled-back", "audit"]],
+  [
+    "ok",
+    [
+      "ok",
+      "no fault",
+      "in-sync",
+      "running",
+      "active",
+      "finished",
+      "done",
+      "holds",
+      "allow",
+      "up",
+      "delivered",
+    ],
+  ],
+  [
+    "warn",
+    ["degraded", "unknown", "warning", "pending", "stale", "bypasses", "unproven", "rolled-back", "audit"],
+  ],
   ["bad", ["down", "failed", "error", "false", "crashed"]],
   ["info", ["applying", "under-way", "starting", "copying", "post-copy"]],
 ];
 
-export function Badge({ tone = "neutral", title, children }: { tone?: Tone; title?: string; children: ComponentChildren }) {
-  return <span class={`badge ${tone}`} title={title}>{children}</span>;
+export function Badge({
+  tone = "neutral",
+  title,
+  children,
+}: {
+  tone?: Tone;
+  title?: string;
+  children: ComponentChildren;
+}) {
+  return (
+    <span class={`badge ${tone}`} title={title}>
+      {children}
+    </span>
+  );
 }
 
 /** Show a status, a health or another state that the API reports. */
 export function StateBadge({ state, title }: { state: string; title?: string }) {
   const tone = STATES.find(([, states]) => states.includes(state))?.[0];
-  return state ? <Badge tone={tone} title={title}>{state.replaceAll("-", " ")}</Badge> : null;
+  return state ? (
+    <Badge tone={tone} title={title}>
+      {state.replaceAll("-", " ")}
+    </Badge>
+  ) : null;
 }
 
 export function TenantBadge({ name }: { name: string }) {
   if (!name) return null;
-  return <span class="tenant-badge"><span style={{ background: tenantColor(name) }} />{name}</span>;
+  return (
+    <span class="tenant-badge">
+      <span style={{ background: tenantColor(name) }} />
+      {name}
+    </span>
+  );
 }
 
 export function Notice({ tone = "info", children }: { tone?: Tone; children: ComponentChildren }) {
-  return <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>{children}</div>;
+  return (
+    <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>
+      {children}
+    </div>
+  );
 }

@@ -22,12 +22,21 @@ export function Dialog({ title, onClose, footer, wide, children }: DialogProps) 
     return () => dialog.close(); // Closing returns the focus to the button that opened the dialog.
   }, []);
   return (
-    <dialog ref={element} class={wide ? "wide" : ""} aria-labelledby={titleId} onClose={(event) => event.currentTarget.isConnected && onClose()}>
+    <dialog
+      ref={element}
+      class={wide ? "wide" : ""}
+      aria-labelledby={titleId}
+      onClose={(event) => event.currentTarget.isConnected && onClose()}
+    >
       <div class="dialog-header">
         <h2 id={titleId}>{title}</h2>
-        <button type="button" class="quiet" aria-label="Close the dialog" onClick={onClose}><X /></button>
+        <button type="button" class="quiet" aria-label="Close the dialog" onClick={onClose}>
+          <X />
+        </button>
       </div>
-      <div class="dialog-body stack" tabIndex={0}>{children}</div>
+      <div class="dialog-body stack" tabIndex={0}>
+        {children}
+      </div>
       {footer && <div class="dialog-footer row">{footer}</div>}
     </dialog>
   );

@@ -4,19 +4,44 @@ import type { ComponentChildren } from "preact";
 import { href, objectHref, type ObjectKind } from "../state/router";
 import { isTenant } from "../state/session";
 
-export function ObjectLink({ kind, topology = "", name, children }: { kind: ObjectKind; topology?: string; name: string; children?: ComponentChildren }) {
+export function ObjectLink({
+  kind,
+  topology = "",
+  name,
+  children,
+}: {
+  kind: ObjectKind;
+  topology?: string;
+  name: string;
+  children?: ComponentChildren;
+}) {
   return name ? <a href={objectHref({ kind, topology, name })}>{children ?? name}</a> : null;
 }
 
 /** Return links to several objects, separated by commas, or null if there are no names. */
 export function objectLinks(kind: ObjectKind, topology: string, names: readonly string[]) {
   if (!names.length) return null;
-  return names.map((name, index) => [index > 0 && ", ", <ObjectLink kind={kind} topology={topology} name={name} />]);
+  return names.map((name, index) => [
+    index > 0 && ", ",
+    <ObjectLink kind={kind} topology={topology} name={name} />,
+  ]);
 }
 
 /** Show a location such as "site.yaml:12" as a link to the editor. Tenants cannot open the editor. */
-export function SourceLink({ topology, source, entity }: { topology: string; source?: string | null; entity?: string }) {
+export function SourceLink({
+  topology,
+  source,
+  entity,
+}: {
+  topology: string;
+  source?: string | null;
+  entity?: string;
+}) {
   const [, file, line] = /^(.*):(\d+)$/.exec(source ?? "") ?? [];
   if (!line || !topology || isTenant.value) return <>{source}</>;
-  return <a href={href(["edit", topology], { line, file, entity })} title={`${file}:${line}`}>{file.split("/").at(-1)}:{line}</a>;
+  return (
+    <a href={href(["edit", topology], { line, file, entity })} title={`${file}:${line}`}>
+      {file.split("/").at(-1)}:{line}
+    </a>
+  );
 }

@@ -42,16 +42,26 @@ function filterRows<Row>(rows: readonly Row[], columns: Column<Row>[], filter: s
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   if (!words.length) return rows;
   return rows.filter((row) => {
-    const text = columns.map((column) => column.value(row)).join(" ").toLowerCase();
+    const text = columns
+      .map((column) => column.value(row))
+      .join(" ")
+      .toLowerCase();
     return words.every((word) => text.includes(word));
   });
 }
 
-function sortRows<Row>(rows: readonly Row[], column: Column<Row> | undefined, direction: number): readonly Row[] {
+function sortRows<Row>(
+  rows: readonly Row[],
+  column: Column<Row> | undefined,
+  direction: number,
+): readonly Row[] {
   if (!column) return rows;
   const compare = (a: string | number, b: string | number) =>
     typeof a === "number" && typeof b === "number" ? a - b : compareNames(String(a), String(b));
-  return rows.map((row) => ({ row, value: column.value(row) ?? "" })).sort((a, b) => direction * compare(a.value, b.value)).map(({ row }) => row);
+  return rows
+    .map((row) => ({ row, value: column.value(row) ?? "" }))
+    .sort((a, b) => direction * compare(a.value, b.value))
+    .map(({ row }) => row);
 }
 
 export function Table<Row>(props: TableProps<Row>) {
@@ -70,29 +80,51 @@ export function Table<Row>(props: TableProps<Row>) {
   }
 
   const headings = columns.map((column) => (
-    <th key={column.title} scope="col" class={column.numeric ? "numeric" : ""}
+    <th
+      key={column.title}
+      scope="col"
+      class={column.numeric ? "numeric" : ""}
       style={{ width: `${(100 * (column.width ?? 1)) / totalWidth(columns)}%` }}
-      aria-sort={column !== sortColumn ? undefined : order.direction > 0 ? "ascending" : "descending"}>
+      aria-sort={column !== sortColumn ? undefined : order.direction > 0 ? "ascending" : "descending"}
+    >
       {column.title ? (
         <button type="button" onClick={() => sortBy(column)}>
           {column.title}
           {column === sortColumn && (order.direction > 0 ? <ArrowUp /> : <ArrowDown />)}
         </button>
-      ) : <span class="visually-hidden">Actions</span>}
+      ) : (
+        <span class="visually-hidden">Actions</span>
+      )}
     </th>
   ));
   return (
     <div class={fill ? "table fill" : "table"} ref={frame}>
       {(fill || toolbar || filter || rows.length > MAX_ROWS_WITHOUT_FILTER) && (
         <div class="table-toolbar row">
-          <input type="search" placeholder="Filter" aria-label={`Filter ${label}`} value={filter}
-            onInput={(event) => { setFilter(event.currentTarget.value); scrollToTop(); }} />
+          <input
+            type="search"
+            placeholder="Filter"
+            aria-label={`Filter ${label}`}
+            value={filter}
+            onInput={(event) => {
+              setFilter(event.currentTarget.value);
+              scrollToTop();
+            }}
+          />
           {toolbar}
-          <span class="table-count soft">{filter && `${formatNumber(shownRows.length)} of `}{props.rows && count(rows.length, "row")}</span>
+          <span class="table-count soft">
+            {filter && `${formatNumber(shownRows.length)} of `}
+            {props.rows && count(rows.length, "row")}
+          </span>
         </div>
       )}
-      {shownRows.length > 0 ? <VisibleRows {...props} rows={shownRows} headings={headings} />
-        : props.rows ? <Empty>{rows.length ? "No row matches the filter." : empty}</Empty> : <Loading />}
+      {shownRows.length > 0 ? (
+        <VisibleRows {...props} rows={shownRows} headings={headings} />
+      ) : props.rows ? (
+        <Empty>{rows.length ? "No row matches the filter." : empty}</Empty>
+      ) : (
+        <Loading />
+      )}
     </div>
   );
 }
@@ -102,11 +134,19 @@ function totalWidth<Row>(columns: Column<Row>[]): number {
 }
 
 /** Render the rows near the scroll position. This is a separate component so that scrolling does not sort. */
-function VisibleRows<Row>({ label, rows = [], columns, rowKey, onRowClick, headings }: TableProps<Row> & { headings: ComponentChildren }) {
+function VisibleRows<Row>({
+  label,
+  rows = [],
+  columns,
+  rowKey,
+  onRowClick,
+  headings,
+}: TableProps<Row> & { headings: ComponentChildren }) {
   const [step, setStep] = useState(0);
   const capacity = Math.ceil(Math.max(screen.height, innerHeight) / ROW_HEIGHT) + 3 * ROW_STEP;
   const start = Math.max(0, Math.min((step - 1) * ROW_STEP, rows.length - capacity));
-  const spacer = (rowCount: number) => rowCount > 0 && <tr aria-hidden="true" style={{ height: `${rowCount * ROW_HEIGHT}px` }} />;
+  const spacer = (rowCount: number) =>
+    rowCount > 0 && <tr aria-hidden="true" style={{ height: `${rowCount * ROW_HEIGHT}px` }} />;
 
   function activate(event: Event, row: Row) {
     const control = (event.target as Element).closest("a, button, input, select, dialog, tr");
@@ -114,14 +154,30 @@ function VisibleRows<Row>({ label, rows = [], columns, rowKey, onRowClick, headi
   }
 
   return (
-    <div class="table-scroll" tabIndex={0} onScroll={(event) => setStep(Math.floor(event.currentTarget.scrollTop / ROW_HEIGHT / ROW_STEP))}>
-      <table aria-label={label} aria-rowcount={rows.length + 1} style={{ minWidth: `${totalWidth(columns) * COLUMN_UNIT}px` }}>
-        <thead><tr aria-rowindex={1}>{headings}</tr></thead>
+    <div
+      class="table-scroll"
+      tabIndex={0}
+      onScroll={(event) => setStep(Math.floor(event.currentTarget.scrollTop / ROW_HEIGHT / ROW_STEP))}
+    >
+      <table
+        aria-label={label}
+        aria-rowcount={rows.length + 1}
+        style={{ minWidth: `${totalWidth(columns) * COLUMN_UNIT}px` }}
+      >
+        <thead>
+          <tr aria-rowindex={1}>{headings}</tr>
+        </thead>
         <tbody>
           {spacer(start)}
           {rows.slice(start, start + capacity).map((row, index) => (
-            <tr key={rowKey?.(row) ?? start + index} aria-rowindex={start + index + 2} style={{ height: `${ROW_HEIGHT}px` }}
-              tabIndex={onRowClick && 0} onClick={(event) => activate(event, row)} onKeyDown={(event) => event.key === "Enter" && activate(event, row)}>
+            <tr
+              key={rowKey?.(row) ?? start + index}
+              aria-rowindex={start + index + 2}
+              style={{ height: `${ROW_HEIGHT}px` }}
+              tabIndex={onRowClick && 0}
+              onClick={(event) => activate(event, row)}
+              onKeyDown={(event) => event.key === "Enter" && activate(event, row)}
+            >
               {columns.map((column) => renderCell(column, row))}
             </tr>
           ))}
@@ -135,7 +191,11 @@ function VisibleRows<Row>({ label, rows = [], columns, rowKey, onRowClick, headi
 function renderCell<Row>(column: Column<Row>, row: Row) {
   const value = column.value(row);
   const text = column.numeric && typeof value === "number" ? formatNumber(value) : value;
-  return <td class={column.numeric ? "numeric" : ""} onMouseEnter={addTooltipIfCut}>{column.render ? column.render(row) : text}</td>;
+  return (
+    <td class={column.numeric ? "numeric" : ""} onMouseEnter={addTooltipIfCut}>
+      {column.render ? column.render(row) : text}
+    </td>
+  );
 }
 
 function addTooltipIfCut({ currentTarget: cell }: { currentTarget: HTMLElement }): void {

@@ -15,11 +15,21 @@ import { isLoaded, startError } from "./start";
 
 function CurrentView({ name }: { name: string }) {
   const [error] = useErrorBoundary(reportError);
-  if (error) return <Notice tone="bad">This view failed: {messageOf(error)}. Reload the web UI to try again.</Notice>;
+  if (error)
+    return <Notice tone="bad">This view failed: {messageOf(error)}. Reload the web UI to try again.</Notice>;
   const entry = NAVIGATION.find(({ views }) => Object.hasOwn(views, name));
-  if (!entry) return <View title="Not found"><Empty>The web UI has no view at this address.</Empty></View>;
+  if (!entry)
+    return (
+      <View title="Not found">
+        <Empty>The web UI has no view at this address.</Empty>
+      </View>
+    );
   if (entry.isHiddenFromTenants && isTenant.value) {
-    return <View title={entry.title}><Empty>A token that is restricted to a tenant cannot open this view.</Empty></View>;
+    return (
+      <View title={entry.title}>
+        <Empty>A token that is restricted to a tenant cannot open this view.</Empty>
+      </View>
+    );
   }
   const Content = entry.views[name];
   return <Content />;
@@ -31,7 +41,9 @@ function DataWarnings() {
   const error = resources.map((resource) => resource.error.value).find(Boolean);
   const missingHosts = resources.map((resource) => resource.missingHosts.value).find(Boolean);
   if (error) return <Notice tone="bad">This view may be outdated or incomplete: {error}</Notice>;
-  return missingHosts ? <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice> : null;
+  return missingHosts ? (
+    <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice>
+  ) : null;
 }
 
 function Shell() {
@@ -44,7 +56,9 @@ function Shell() {
   }, [view, parts.join("/")]);
   return (
     <div class="shell">
-      <button class="skip-link" onClick={() => main.current?.focus()}>Skip to the content</button>
+      <button class="skip-link" onClick={() => main.current?.focus()}>
+        Skip to the content
+      </button>
       <Sidebar />
       <Header />
       <main ref={main} tabIndex={0}>

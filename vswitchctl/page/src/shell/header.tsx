@@ -36,8 +36,17 @@ function SearchField() {
   return (
     <form role="search" onSubmit={search}>
       <Search />
-      <input id="search" ref={input} type="search" autocomplete="off" placeholder="Search names, addresses and subnets"
-        aria-label="Search by name, IP address, subnet or MAC address" aria-keyshortcuts="/" value={view === "find" ? parts.join("/") : ""} onInput={search} />
+      <input
+        id="search"
+        ref={input}
+        type="search"
+        autocomplete="off"
+        placeholder="Search names, addresses and subnets"
+        aria-label="Search by name, IP address, subnet or MAC address"
+        aria-keyshortcuts="/"
+        value={view === "find" ? parts.join("/") : ""}
+        onInput={search}
+      />
     </form>
   );
 }
@@ -45,7 +54,11 @@ function SearchField() {
 function describeConnection(): [tone: string, text: string] {
   const error = networkMap.error.value || streamError.value;
   if (!networkMap.data.value) return ["neutral", "○ connecting"];
-  if (error) return ["bad", `○ last updated at ${new Date(networkMap.readTime).toLocaleTimeString("en-GB")}: ${error}`];
+  if (error)
+    return [
+      "bad",
+      `○ last updated at ${new Date(networkMap.readTime).toLocaleTimeString("en-GB")}: ${error}`,
+    ];
   return ["ok", isTenant.value ? `● updated every ${REFRESH_INTERVAL_MS / 1000} seconds` : "● live"];
 }
 
@@ -60,12 +73,27 @@ export function Header() {
   const themeLabel = `Use the ${theme.value === "dark" ? "light" : "dark"} theme`;
   return (
     <header class="topbar">
-      <button class="quiet menu-button" aria-label="Menu" aria-expanded={isMenuOpen.value} onClick={() => (isMenuOpen.value = !isMenuOpen.value)}><Menu /></button>
+      <button
+        class="quiet menu-button"
+        aria-label="Menu"
+        aria-expanded={isMenuOpen.value}
+        onClick={() => (isMenuOpen.value = !isMenuOpen.value)}
+      >
+        <Menu />
+      </button>
       <SearchField />
-      <a id="health" class={`badge ${tone}`} href="#overview" title={text} aria-live="polite">{text}</a>
-      <span id="live" class={connectionTone} role="status" title={connectionText}>{connectionText}</span>
-      <button class="quiet" aria-label={themeLabel} title={themeLabel} onClick={toggleTheme}>{theme.value === "dark" ? <Sun /> : <Moon />}</button>
-      <button class="quiet" aria-label="Log out" title="Log out" onClick={logOut}><LogOut /></button>
+      <a id="health" class={`badge ${tone}`} href="#overview" title={text} aria-live="polite">
+        {text}
+      </a>
+      <span id="live" class={connectionTone} role="status" title={connectionText}>
+        {connectionText}
+      </span>
+      <button class="quiet" aria-label={themeLabel} title={themeLabel} onClick={toggleTheme}>
+        {theme.value === "dark" ? <Sun /> : <Moon />}
+      </button>
+      <button class="quiet" aria-label="Log out" title="Log out" onClick={logOut}>
+        <LogOut />
+      </button>
     </header>
   );
 }

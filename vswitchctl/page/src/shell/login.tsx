@@ -20,9 +20,22 @@ export function Login() {
         <Brand />
         <h1>Log in</h1>
         {refusal.value && <Notice tone="bad">{refusal.value}</Notice>}
-        <label class="field">Token<input id="token" ref={input} type="password" autocomplete="current-password" pattern="[ -~]+" required /></label>
+        <label class="field">
+          Token
+          <input
+            id="token"
+            ref={input}
+            type="password"
+            autocomplete="current-password"
+            pattern="[ -~]+"
+            required
+          />
+        </label>
         <button class="primary">Log in</button>
-        <p class="soft">To create a token, an administrator runs <code>vswitchctl token create --role viewer</code>. If you started <code>vswitchctl ui</code>, open the link that it printed.</p>
+        <p class="soft">
+          To create a token, an administrator runs <code>vswitchctl token create --role viewer</code>. If you
+          started <code>vswitchctl ui</code>, open the link that it printed.
+        </p>
       </form>
     </main>
   );

@@ -17,7 +17,24 @@ interface Entry {
 
 export const NAVIGATION: Entry[] = [
   { title: "Map", icon: Waypoints, views: { map: MapView } },
-  { title: "Traffic", section: "Monitor", icon: Activity, views: { traffic: TrafficView, path: TrafficView, drops: TrafficView } },
-  { title: "Editor", section: "Configure", icon: FileCode, views: { edit: EditorView }, isHiddenFromTenants: true },
-  { title: "History", section: "Configure", icon: History, views: { history: HistoryView, changes: HistoryView }, isHiddenFromTenants: true },
+  {
+    title: "Traffic",
+    section: "Monitor",
+    icon: Activity,
+    views: { traffic: TrafficView, path: TrafficView, drops: TrafficView },
+  },
+  {
+    title: "Editor",
+    section: "Configure",
+    icon: FileCode,
+    views: { edit: EditorView },
+    isHiddenFromTenants: true,
+  },
+  {
+    title: "History",
+    section: "Configure",
+    icon: History,
+    views: { history: HistoryView, changes: HistoryView },
+    isHiddenFromTenants: true,
+  },
 ];

@@ -10,7 +10,12 @@ import { NAVIGATION } from "./navigation";
 export const isMenuOpen = signal(false);
 
 export function Brand() {
-  return <div class="brand"><img src="icon.svg" alt="" width={24} height={24} />vswitchctl</div>;
+  return (
+    <div class="brand">
+      <img src="icon.svg" alt="" width={24} height={24} />
+      vswitchctl
+    </div>
+  );
 }
 
 export function Sidebar() {
@@ -23,7 +28,14 @@ export function Sidebar() {
       {entries.map(({ title, section, icon: Icon, views }, index) => (
         <Fragment key={title}>
           {section !== entries[index - 1]?.section && <div class="sidebar-section">{section}</div>}
-          <a href={`#${Object.keys(views)[0]}`} aria-current={Object.hasOwn(views, route.value.view) ? "page" : undefined} onClick={() => (isMenuOpen.value = false)}><Icon />{title}</a>
+          <a
+            href={`#${Object.keys(views)[0]}`}
+            aria-current={Object.hasOwn(views, route.value.view) ? "page" : undefined}
+            onClick={() => (isMenuOpen.value = false)}
+          >
+            <Icon />
+            {title}
+          </a>
         </Fragment>
       ))}
       <div class="sidebar-user">

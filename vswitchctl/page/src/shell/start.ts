@@ -12,7 +12,9 @@ import { caller, isTenant, readCaller } from "../state/session";
 const RETRY_INTERVAL_MS = 2000;
 
 export const startError = signal("");
-export const isLoaded = computed(() => Boolean(caller.value) && [networkMap, hosts].map(({ data }) => data.value).every(Boolean));
+export const isLoaded = computed(
+  () => Boolean(caller.value) && [networkMap, hosts].map(({ data }) => data.value).every(Boolean),
+);
 
 async function identifyUser(secret: string): Promise<void> {
   while (secret && secret === token.peek()) {

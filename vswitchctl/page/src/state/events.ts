@@ -47,7 +47,9 @@ function record(received: HostEvent[], areNews: boolean): void {
   const newEvents = received.filter((event) => !byKey.has(eventKey(event)));
   if (!received.length && events.peek()) return;
   for (const event of received) byKey.set(eventKey(event), event);
-  events.value = [...byKey.values()].sort((a, b) => Date.parse(b.time) - Date.parse(a.time) || b.number - a.number).slice(0, MAX_EVENTS);
+  events.value = [...byKey.values()]
+    .sort((a, b) => Date.parse(b.time) - Date.parse(a.time) || b.number - a.number)
+    .slice(0, MAX_EVENTS);
   if (!areNews) return;
   for (const event of newEvents) for (const listener of listeners) listener(event);
   if (newEvents.some((event) => !ROUTINE_KINDS.test(event.kind))) refresh();
@@ -84,7 +86,9 @@ export async function followEvents(): Promise<never> {
     let timer = setTimeout(abort, SILENCE_TIMEOUT_MS);
     try {
       const headers = { Accept: "text/event-stream", "Last-Event-ID": lastId };
-      for await (const line of lines(api.GET("/events", { headers, parseAs: "stream", signal: controller.signal }))) {
+      for await (const line of lines(
+        api.GET("/events", { headers, parseAs: "stream", signal: controller.signal }),
+      )) {
         clearTimeout(timer);
         timer = setTimeout(abort, SILENCE_TIMEOUT_MS);
         if (streamError.peek()) refresh();

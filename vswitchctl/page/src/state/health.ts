@@ -53,7 +53,9 @@ export const outOfSync = computed(() => {
 /** A status is outdated after any change of the faults, even if a later change restores the former faults. */
 const faultChanges = signal(0);
 const signature = computed(() => {
-  const states = Object.values(outOfSync.value).flat().map((object) => `${object.name} ${object.status}`);
+  const states = Object.values(outOfSync.value)
+    .flat()
+    .map((object) => `${object.name} ${object.status}`);
   return `${healthState.value} ${faultChanges.value} ${states}`;
 });
 const statusSignature = signal("");
@@ -76,7 +78,8 @@ export function groupByCause(checks: HealthCheck[]): Problem[] {
 /** The problems of the site. They are derived from the faults while the status is older than the faults. */
 export const problems = computed(() => {
   const reported = status.value?.problems ?? [];
-  const coversFaults = !faults.value.length || reported.some(({ kind }) => kind !== "sync" && kind !== "doctor");
+  const coversFaults =
+    !faults.value.length || reported.some(({ kind }) => kind !== "sync" && kind !== "doctor");
   if (isStatusCurrent.value && coversFaults) return reported;
   return [...groupByCause(faults.value), ...reported.filter(({ kind }) => kind === "doctor")];
 });
@@ -84,17 +87,36 @@ export const problems = computed(() => {
 /** Return a fault for each host that the user can see and that did not report its health. */
 function silentHostFaults(response: Response): HealthCheck[] {
   const isVisible = (name: string) =>
-    hosts.data.peek()?.some((host) => host.name === name) || networkMap.data.peek()?.nodes.some((node) => node.host === name);
-  return unreachableHosts(response).filter(({ host }) => isVisible(host)).map(({ host, reason }) => ({
-    host, kind: "host", name: host, health: "down", cause: `host:${host}`, topology: "", entity: "", source: null,
-    blocks: [], explained_by: [], networks: [], ports: [],
-    reason: reason.includes(host) ? reason : [`host ${host} does not reply`, reason].filter(Boolean).join(": "),
-    remedy: `Check that host ${host} and its daemon are running, and that the management network of the host works.`,
-  }));
+    hosts.data.peek()?.some((host) => host.name === name) ||
+    networkMap.data.peek()?.nodes.some((node) => node.host === name);
+  return unreachableHosts(response)
+    .filter(({ host }) => isVisible(host))
+    .map(({ host, reason }) => ({
+      host,
+      kind: "host",
+      name: host,
+      health: "down",
+      cause: `host:${host}`,
+      topology: "",
+      entity: "",
+      source: null,
+      blocks: [],
+      explained_by: [],
+      networks: [],
+      ports: [],
+      reason: reason.includes(host)
+        ? reason
+        : [`host ${host} does not reply`, reason].filter(Boolean).join(": "),
+      remedy: `Check that host ${host} and its daemon are running, and that the management network of the host works.`,
+    }));
 }
 
 function setFaults(state: "known" | "unsupported", newFaults: HealthCheck[]): void {
-  const identify = (checks: HealthCheck[]) => checks.map(({ host, cause, name, health }) => `${host} ${cause} ${name} ${health}`).sort().join();
+  const identify = (checks: HealthCheck[]) =>
+    checks
+      .map(({ host, cause, name, health }) => `${host} ${cause} ${name} ${health}`)
+      .sort()
+      .join();
   batch(() => {
     if (identify(newFaults) !== identify(faults.value)) {
       faultChanges.value++;
@@ -135,16 +157,20 @@ async function readStatus(): Promise<void> {
   statusSignature.value = requestedSignature;
   // Only GET /doctor returns the texts of the warnings. That request would wait for a silent host, so the
   // previous warnings stay while a host is down.
-  if (reply?.warnings && reply.problems.some(({ kind, severity }) => kind === "host" && severity === "down")) return;
+  if (reply?.warnings && reply.problems.some(({ kind, severity }) => kind === "host" && severity === "down"))
+    return;
   const findings = !reply || reply.warnings ? await body(api.GET("/doctor", options)) : [];
-  doctorFindings.value = findings.filter(({ level, cause }) => (reply ? level === "warning" && !cause : level !== "ok"));
+  doctorFindings.value = findings.filter(({ level, cause }) =>
+    reply ? level === "warning" && !cause : level !== "ok",
+  );
 }
 
 let statusTime = -Infinity;
 
 async function readStatusIfDue(): Promise<void> {
   const hasProblem = problems.value.length > 0 || statusError.value;
-  const interval = STATUS_INTERVALS_MS[!isStatusCurrent.value ? "changed" : hasProblem ? "unhealthy" : "healthy"];
+  const interval =
+    STATUS_INTERVALS_MS[!isStatusCurrent.value ? "changed" : hasProblem ? "unhealthy" : "healthy"];
   if (performance.now() - statusTime < interval) return;
   statusTime = Infinity; // No further request is due until this request has ended.
   statusError.value = isTenant.value ? "" : await readStatus().then(() => "", messageOf);

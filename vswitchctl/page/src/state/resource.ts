@@ -45,7 +45,10 @@ export class Resource<Data> {
   #text = "";
   #timer = 0;
 
-  constructor(private readonly read: Reader<Data>, private readonly interval = REFRESH_INTERVAL_MS) {}
+  constructor(
+    private readonly read: Reader<Data>,
+    private readonly interval = REFRESH_INTERVAL_MS,
+  ) {}
 
   #setWatched(isWatched: boolean): void {
     this.#isWatched = isWatched;
@@ -53,7 +56,9 @@ export class Resource<Data> {
     queueMicrotask(() => {
       const resources = watchedResources.peek();
       if (resources.includes(this) === this.#isWatched) return;
-      watchedResources.value = this.#isWatched ? [...resources, this] : resources.filter((other) => other !== this);
+      watchedResources.value = this.#isWatched
+        ? [...resources, this]
+        : resources.filter((other) => other !== this);
       void this.reload();
     });
   }
@@ -78,7 +83,9 @@ export class Resource<Data> {
       this.readTime = Date.now();
       batch(() => {
         if (text !== this.#text) this.data.value = data;
-        this.missingHosts.value = (response ? unreachableHosts(response) : []).map(({ host }) => host).join(", ");
+        this.missingHosts.value = (response ? unreachableHosts(response) : [])
+          .map(({ host }) => host)
+          .join(", ");
         this.error.value = "";
       });
       this.#text = text;
@@ -99,7 +106,11 @@ export interface Query<Data> {
  * Load data for one component, and load it again when `dependencies` change or `interval` has passed.
  * The previous data stays until the next reply arrives. An error removes the data.
  */
-export function useQuery<Data>(load: (signal: AbortSignal) => Promise<Data>, dependencies: unknown[], interval?: number): Query<Data> {
+export function useQuery<Data>(
+  load: (signal: AbortSignal) => Promise<Data>,
+  dependencies: unknown[],
+  interval?: number,
+): Query<Data> {
   const [state, setState] = useState({ data: undefined as Data | undefined, error: "", isLoading: true });
   const [attempt, setAttempt] = useState(0);
   useEffect(() => {

@@ -9,7 +9,19 @@ export interface Route {
   query: URLSearchParams;
 }
 
-export type ObjectKind = "host" | "node" | "domain" | "network" | "router" | "acl" | "group" | "portgroup" | "qos" | "mirror" | "tenant" | "topology";
+export type ObjectKind =
+  | "host"
+  | "node"
+  | "domain"
+  | "network"
+  | "router"
+  | "acl"
+  | "group"
+  | "portgroup"
+  | "qos"
+  | "mirror"
+  | "tenant"
+  | "topology";
 
 /** A reference to an object. Hosts, libvirt domains and topologies have an empty `topology`. */
 export interface ObjectRef {
@@ -48,7 +60,10 @@ function followLocation(): void {
 window.addEventListener("hashchange", followLocation);
 
 /** Return the address of a view. Empty query parameters are omitted. */
-export function href(parts: string[], query: Record<string, string | number | null | undefined> = {}): string {
+export function href(
+  parts: string[],
+  query: Record<string, string | number | null | undefined> = {},
+): string {
   const parameters = new URLSearchParams();
   for (const [name, value] of Object.entries(query)) {
     if (value || value === 0) parameters.set(name, String(value));

@@ -3,7 +3,15 @@
 import { computed } from "@preact/signals";
 import type { Tone } from "../components";
 import { count } from "../format";
-import { doctorFindings, healthError, healthState, isStatusPending, outOfSync, problems, statusError } from "./health";
+import {
+  doctorFindings,
+  healthError,
+  healthState,
+  isStatusPending,
+  outOfSync,
+  problems,
+  statusError,
+} from "./health";
 import { hosts, networkMap } from "./inventory";
 import { isTenant } from "./session";
 
@@ -37,7 +45,10 @@ export const summary = computed((): { tone: Tone; text: string } => {
   if (texts.length) return { tone: troubles.length ? "bad" : "warn", text: texts.join(" · ") };
   if (isStatusPending.value) return { tone: "neutral", text: "Checking the health …" };
   if (healthState.value === "unsupported") {
-    return { tone: "neutral", text: "The network is in sync. The daemon's version is too old to report health." };
+    return {
+      tone: "neutral",
+      text: "The network is in sync. The daemon's version is too old to report health.",
+    };
   }
   const nodes = count(networkMap.data.value?.nodes.length ?? 0, "node");
   if (isTenant.value) return { tone: "ok", text: `No fault found in your ${nodes}` };

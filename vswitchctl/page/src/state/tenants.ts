@@ -12,7 +12,8 @@ const GOLDEN_RATIO = 0.618034;
 export const tenantNames = computed(() => {
   // Tenants with nodes come first, so that their colours do not change when the networks have been loaded.
   const names = [networkMap.data.value?.nodes ?? [], networks.data.value ?? []].flatMap((objects) =>
-    [...new Set(objects.map((object) => object.tenant))].sort(compareNames));
+    [...new Set(objects.map((object) => object.tenant))].sort(compareNames),
+  );
   return [...new Set(names)].filter(Boolean);
 });
 
