@@ -111,6 +111,9 @@ class OvsStandIn:
         """Everything is applied at once."""
         return True
 
+    def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
+        """Do nothing, because the simulated switch samples no packets."""
+
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
         """Do nothing, because the simulated switch tracks no connections."""
         return TimeoutResult()

@@ -35,6 +35,7 @@ TITLES = {
     "RateBothWays": "Rate for each direction",
     "RouterRoute": "Route of a router",
     "Rule": "ACL rule",
+    "Sflow": "sFlow",
     "Storm": "Storm control",
 }
 """The headings of the definitions whose names in the schema would not be understood."""

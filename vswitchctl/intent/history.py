@@ -269,7 +269,7 @@ def summary(before: Form, after: Form) -> str:
         for text in _describe_section_changes(section, old.get(section, {}), new.get(section, {}))
     ]
     descriptions += [
-        f"{name} changed" for name in ("description", "expect") if old.get(name) != new.get(name)
+        f"{name} changed" for name in ("description", "expect", "sflow") if old.get(name) != new.get(name)
     ]
     more = len(descriptions) - MAX_SUMMARY_ITEMS
     return (

@@ -26,7 +26,7 @@ _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
 _ZONE = re.compile(r"ct_zone\((0x[0-9a-f]+|\d+)")
 _NON_FORWARDING_ACTION = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
-    r"|userspace\(.*\bcontroller\(.*\)"
+    r"|userspace\(.*\b(?:controller|sFlow)\(.*\)"
 )
 """A pattern for datapath actions that do not forward the packet to a port.
 

@@ -144,6 +144,12 @@ class TopologyBuilder:
             reachable.put(mark(group if isinstance(group, str) else list(group), place), place)
         return self
 
+    def sflow(self, **keys: Any) -> Self:
+        """Send packet samples to sFlow collectors. The keyword arguments are the keys of `sflow`."""
+        place = _locate_caller()
+        self._data.put("sflow", mark(keys, place), place)
+        return self
+
     def document(self) -> Document:
         """Return a `Document` with the topology, its source lines and all errors and warnings.
 

@@ -41,6 +41,12 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[FindingView]:
                 found=f"port {port} is not managed by vswitchctl",
                 remedy=f"if you do not need the port, run: ovs-vsctl del-port {foreign.name}",
             )
+        elif foreign.kind == "sflow":
+            yield _finding(
+                check="sFlow",
+                found=f"bridge {foreign.name} has sFlow settings that vswitchctl did not create",
+                remedy=f"if you do not need these settings, run: ovs-vsctl clear Bridge {foreign.name} sflow",
+            )
         elif foreign.kind == "qos":
             yield _finding(
                 check="QoS",

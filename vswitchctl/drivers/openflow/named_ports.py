@@ -106,6 +106,9 @@ class NamedPorts:
         """Return True immediately. This driver does not use OVSDB, so it has no transactions to wait for."""
         return True
 
+    def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
+        """Do nothing, because sFlow can be configured only through OVSDB."""
+
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
         """Do nothing, because conntrack timeouts can be configured only through OVSDB."""
         return TimeoutResult()

@@ -7,6 +7,7 @@ from typing import Any
 from vswitchctl.drivers.ovsdb.bridge_settings import DISABLED_FEATURES, MAC_AGEING, OPENFLOW, bridge_config
 from vswitchctl.drivers.ovsdb.commands import ChangeCommand, RowIndex
 from vswitchctl.drivers.ovsdb.port_qos import row_owner
+from vswitchctl.drivers.ovsdb.sflow import write_sflow
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, carries_bond, carries_tunnels
 
@@ -61,6 +62,8 @@ class SetBridgeCommand(ChangeCommand):
             row.other_config = {**row.other_config, MAC_AGEING: str(spec.mac_ageing)}
         if carries_tunnels(spec.owner):
             row.other_config = {**row.other_config, "hwaddr": spec.hwaddr}
+        # This call is last, so that a foreign sFlow row does not prevent the repair of other settings.
+        write_sflow(rows, row, spec)
 
 
 def _set_listener(rows: RowIndex, bridge: Any, target: str) -> None:
@@ -80,6 +83,7 @@ def _insert_bridge(rows: RowIndex, name: str) -> Any:
     interface.type = "internal"
     port = rows.insert("Port", name=name, interfaces=[interface], qos=[])
     bridge = rows.insert("Bridge", name=name, ports=[port], external_ids={}, other_config={}, controller=[])
+    bridge.sflow = []
     rows.root.addvalue("bridges", bridge)
     rows.bridges[name] = bridge
     rows.ports[name] = (port, bridge)

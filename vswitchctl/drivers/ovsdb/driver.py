@@ -24,6 +24,7 @@ from vswitchctl.drivers.ovsdb.port_commands import (
 )
 from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
+from vswitchctl.drivers.ovsdb.sflow import SetSflowSourcesCommand
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsdb.zone_timeouts import ZoneTimeouts
@@ -260,6 +261,11 @@ class OvsdbDriver:
             root = root_row(self._api.tables)
             next_cfg = root.next_cfg if root and self.connected else 0
         return self._zone_timeouts.assign(zones, next_cfg)
+
+    def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
+        """Make ovs-vswitchd reconnect to the sFlow collectors if `sources` changed. Raises Unreachable."""
+        command = SetSflowSourcesCommand(self._api, sources)
+        self._database.commit([command, IncrementNextCfgCommand(self._api)])
 
     def close(self) -> None:
         """Close the database connections and stop their threads."""

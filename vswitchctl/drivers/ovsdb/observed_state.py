@@ -11,6 +11,7 @@ from uuid import UUID
 from vswitchctl.drivers.ovsdb.bonds import bond_state, link_down_status, parse_bond
 from vswitchctl.drivers.ovsdb.bridge_settings import MAC_AGEING, bridge_drift
 from vswitchctl.drivers.ovsdb.port_qos import optional_value, parse_queues, qos_drift, row_owner
+from vswitchctl.drivers.ovsdb.sflow import has_foreign_sflow, parse_sflow
 from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
     BFD,
     HEARTBEAT,
@@ -31,6 +32,7 @@ from vswitchctl.model.state.resources import (
     carries_bond,
     carries_tunnels,
 )
+from vswitchctl.model.state.sflow import FOREIGN_SFLOW
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +101,8 @@ def _parse_bridge(row: Any) -> BridgeRow:
     listens = "".join(controller.target for controller in row.controller[:1])
     ageing = row.other_config.get(MAC_AGEING, "") if carries_bond(owner, name) else ""
     seconds = int(ageing) if ageing.isdecimal() else 0
-    return BridgeRow(name, OvsBridgeSpec(owner, row.datapath_type, drift, hwaddr, listens, seconds))
+    spec = OvsBridgeSpec(owner, row.datapath_type, drift, hwaddr, listens, seconds, sflow=parse_sflow(row))
+    return BridgeRow(name, spec)
 
 
 def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[str]:
@@ -183,6 +186,8 @@ class _SnapshotBuilder:
         self.names[bridge.name] = bridge.owner
         if bridge.spec is not None:
             self.state.bridges[bridge.name] = bridge.spec
+            if has_foreign_sflow(row):
+                self.foreign.append(Foreign(FOREIGN_SFLOW, bridge.name))
         else:
             self.foreign.append(Foreign("bridge", bridge.name))
 
@@ -245,7 +250,8 @@ class RowReader:
         draft = _SnapshotBuilder()
         for row in tables["Bridge"].rows.values():
             bridge = self._bridges.get(row.uuid)
-            if bridge is None:
+            # Several bridges can share an sFlow row, so a bridge with such a row is always parsed again.
+            if bridge is None or row.sflow:
                 bridge = self._bridges[row.uuid] = _parse_bridge(row)
                 self._bridge_of |= {controller.uuid: row.uuid for controller in row.controller}
             draft.add_bridge(row, bridge)

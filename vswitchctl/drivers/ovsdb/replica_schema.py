@@ -38,6 +38,7 @@ SCHEMA: Final[dict[str, Any]] = {
             **_columns_of_type(_STRING, "name", "datapath_type"),
             **_columns_of_type(_OPTIONAL, "datapath_id", "fail_mode"),
             "controller": _references("Controller"),
+            "sflow": _references("sFlow", 0, 1),
             "protocols": _set("string"),
             **_columns_of_type({"type": "boolean"}, "stp_enable", "rstp_enable", "mcast_snooping_enable"),
             **_columns_of_type(_MAP, "other_config", "external_ids"),
@@ -52,6 +53,12 @@ SCHEMA: Final[dict[str, Any]] = {
             **_columns_of_type(_OPTIONAL, "vlan_mode", "bond_mode", "lacp", "bond_active_slave"),
             "qos": _references("QoS", 0, 1),
             **_columns_of_type(_MAP, "other_config", "external_ids"),
+        },
+        "sFlow": {
+            "agent": _OPTIONAL,
+            "targets": _set("string", 1),
+            **_columns_of_type(_set("integer", 0, 1), "sampling", "polling", "header"),
+            "external_ids": _MAP,
         },
         "QoS": {
             "type": _STRING,

@@ -33,6 +33,7 @@ from vswitchctl.model.document.nodes import (
 )
 from vswitchctl.model.document.qos import Qos, Storm
 from vswitchctl.model.document.routers import Router
+from vswitchctl.model.document.sflow import Sflow
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
     STORED,
@@ -153,6 +154,11 @@ class Topology(Entity):
             "The connectivity that 'vswitchctl verify' must confirm. Default: the command runs only "
             "its standard checks."
         ),
+    )
+    sflow: Sflow | None = key(
+        None,
+        since="0.8.0",
+        description="The sFlow collectors that receive packet samples. Default: no packets are sampled.",
     )
 
     @model_validator(mode="after")

@@ -18,6 +18,7 @@ from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.owner import OWNER_PREFIX as OWNER_PREFIX  # noqa: PLC0414
 from vswitchctl.model.state.owner import Owner as Owner  # noqa: PLC0414
 from vswitchctl.model.state.queue import QueuesSpec
+from vswitchctl.model.state.sflow import SflowSpec
 
 if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe
@@ -230,6 +231,7 @@ class OvsBridgeSpec:
     - `listens` is the address for OpenFlow connections from other hosts, if any, such as
       'pssl:6653:198.51.100.7'.
     - `mac_ageing` is the MAC ageing time of a bond's bridge in seconds, and 0 for other bridges.
+    - `sflow` is None if the bridge has no sFlow row, or if another program created the row.
     """
 
     owner: Owner
@@ -238,6 +240,7 @@ class OvsBridgeSpec:
     hwaddr: str = ""
     listens: str = ""
     mac_ageing: int = 0
+    sflow: SflowSpec | None = None
 
     @property
     def far(self) -> bool:

@@ -142,6 +142,8 @@ def check_descriptions(subject: Subject) -> Iterator[Issue]:
         ]
     if topology.expect is not None:
         described.append((("expect",), topology.expect.description))
+    if topology.sflow is not None:
+        described.append((("sflow",), topology.sflow.description))
     yield from _check_printable(described)
 
 

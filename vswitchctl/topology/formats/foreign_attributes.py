@@ -62,6 +62,7 @@ SECTIONS: Final = (
     "acls",
     "routers",
     "expect",
+    "sflow",
 )
 """The top-level topology keys that a graph file stores as graph-level attributes."""
 

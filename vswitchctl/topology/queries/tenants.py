@@ -82,6 +82,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
                 if router.tenant == tenant
             },
             "expect": None,
+            "sflow": None,
         }
     )
     bridges = {end for link in links for end in link.ends} - ends.keys()

@@ -1,0 +1,26 @@
+"""Check the routes to the sFlow collectors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
+from vswitchctl.features.sflow.routes import describe_missing_routes, find_source_address
+from vswitchctl.model.views.doctor import FindingView
+
+_finding = partial(FindingView, area="switch", check="sFlow")
+
+
+def check_routes(host: RunningHost) -> Iterator[FindingView]:
+    """Report for each collector whether the host has a route to it."""
+    bridges = host.desired.ovs.bridges.values()
+    for collector in sorted({text for bridge in bridges if bridge.sflow for text in bridge.sflow.targets}):
+        if source := find_source_address(collector):
+            yield _finding(level="ok", found=f"the host has a route from {source} to collector {collector}")
+        else:
+            problem, _, remedy = describe_missing_routes([collector]).partition("; ")
+            yield _finding(level="warning", found=problem, remedy=remedy)
+
+
+HOOKS = DoctorHooks(switch_checks=(check_routes,))
