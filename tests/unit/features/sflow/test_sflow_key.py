@@ -60,7 +60,7 @@ def test_a_plan_warns_whenever_a_change_discloses_more() -> None:
 
 
 def test_a_remote_switch_gets_a_warning_instead_of_sflow() -> None:
-    nodes = "nodes: {br0: {kind: bridge}, tor: {kind: bridge, openflow: 'ssl:192.0.2.7:6653'}}"
+    nodes = "hosts: [hv1]\nnodes: {br0: {kind: bridge}, tor: {kind: bridge, openflow: 'ssl:192.0.2.7:6653'}}"
     document = load_text(f"name: site\nsflow: {{collectors: 192.0.2.9}}\n{nodes}")
     assert any("does not apply to bridge 'tor'" in finding.message for finding in document.findings)
     for name, place in placement(document.require()).items():
@@ -76,7 +76,7 @@ def test_older_releases_and_tenants_do_not_get_the_key() -> None:
 
 def test_graphs_and_the_builder_support_the_key() -> None:
     topology = sampled(more="nodes: {br0: {kind: bridge}}")
-    assert from_networkx(to_networkx(topology)).require().sflow == topology.sflow
+    assert from_networkx(to_networkx(topology)).sflow == topology.sflow
     assert TopologyBuilder("site").sflow(collectors="192.0.2.9").build().sflow == topology.sflow
 
 

@@ -1,0 +1,12 @@
+"""The BGP guide works with two real BIRD daemons."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.bgp import check_guide
+
+
+def test_packets_follow_the_announced_routes(stack: Stack, tmp_path: Path) -> None:
+    check_guide(stack, tmp_path)
