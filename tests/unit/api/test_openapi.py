@@ -18,6 +18,7 @@ OPERATIONS = {
     "read_topology_text": "POST /topologies:read",
     "get_topology_text": "GET /topologies/{topology}:text",
     "get_topology_file": "GET /topologies/{topology}:file",
+    "get_topology_schema": "GET /topologies:schema",
     "list_topologies": "GET /topologies",
     "list_topology_parts": "GET /topologies:parts",
     "validate_topology": "POST /topologies:validate",
@@ -107,6 +108,7 @@ OPERATIONS = {
 """Clients are generated from these names: they stay."""
 
 SILENT = {
+    "get_topology_schema",
     *("follow_operation", "follow_dropped_packets", "scrape_metrics", "get_topology_text"),
     *("attach_nic", "detach_nic", "revoke_token", "abort_migration", "abort_evacuation"),
     "forget_host",

@@ -68,6 +68,7 @@ COMMANDS = {
 """The command that is made for a call."""
 
 WITHOUT = {
+    "GET /topologies:schema",
     *("GET /topologies:parts", "POST /topologies/{name}:plan-destroy", "GET /topologies/{name}/acls"),
     *("GET /operations/{operation_id}", "GET /operations/{operation_id}/events", "POST /trace/switch"),
     *("GET /vms:discover", "GET /migrations/{migration}", "POST /topologies:validate"),

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Annotated
+from functools import cache
+from typing import Annotated, Any
 
 from fastapi import Query, Response
 
@@ -18,11 +19,20 @@ from vswitchctl.model.views.topology_file import TopologyFileView
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import FORMATS, load_text
 from vswitchctl.topology.notes import policy_notes
+from vswitchctl.topology.schema import json_schema_text
 
 router = noun_router("topologies", "/topologies")
 
 TEXT_MEDIA_TYPE = "text/plain"
 """The media type of YAML replies. Generated API clients can read text/plain but not application/yaml."""
+
+_cached_schema = cache(json_schema_text)
+
+
+@router.get(":schema", operation_id="get_topology_schema", response_model=dict[str, Any])
+def schema() -> Response:
+    """Return the JSON Schema of the topology file."""
+    return Response(_cached_schema(), media_type="application/json")
 
 
 @router.post(":read", operation_id="read_topology_text")

@@ -1,0 +1,59 @@
+/** The countdown of a change that is rolled back unless an operator confirms the change. */
+
+import { useEffect, useState } from "preact/hooks";
+import { api } from "../api/client";
+import { Notice } from "../components";
+import { refresh } from "../state/resource";
+import { isOperator } from "../state/session";
+import { Failure, useTask } from "./feedback";
+
+interface Props {
+  topology: string;
+  generation: number;
+  deadline: string;
+  onConfirmed?(): void;
+}
+
+export function Confirmation({ topology, generation, deadline, onConfirmed }: Props) {
+  const [now, setNow] = useState(Date.now());
+  const task = useTask();
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  const seconds = Math.floor((Date.parse(deadline) - now) / 1000);
+
+  async function confirm() {
+    await api.POST("/topologies/{topology}:confirm", { params: { path: { topology } } });
+    refresh();
+    onConfirmed?.();
+  }
+  return (
+    <>
+      <Notice tone="warn">
+        <div class="notice-actions">
+          <span>
+            Generation {generation} of topology <b>{topology}</b> is not confirmed.{" "}
+            {seconds > 0 ? (
+              <>
+                It will be rolled back in{" "}
+                <b role="timer" aria-live="off">
+                  {Math.floor(seconds / 60)}:{String(seconds % 60).padStart(2, "0")}
+                </b>
+                .
+              </>
+            ) : (
+              "The time for the confirmation is over."
+            )}
+          </span>
+          {isOperator.value && (
+            <button class="primary small" disabled={task.isBusy} onClick={() => task.run(confirm)}>
+              Keep the change
+            </button>
+          )}
+        </div>
+      </Notice>
+      <Failure error={task.error} />
+    </>
+  );
+}

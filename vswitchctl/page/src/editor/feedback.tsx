@@ -1,0 +1,39 @@
+/** Show the progress and the failure of a request that the user has started. */
+
+import { useState } from "preact/hooks";
+import { ApiError, messageOf } from "../api/client";
+import { Notice } from "../components";
+
+export function useTask() {
+  const [state, setState] = useState<{ isBusy: boolean; error?: unknown }>({ isBusy: false });
+  async function run(task: () => unknown) {
+    setState({ isBusy: true });
+    try {
+      await task();
+      setState({ isBusy: false });
+    } catch (error) {
+      setState({ isBusy: false, error });
+    }
+  }
+  return { ...state, run };
+}
+
+/** Return the message of an error, with one more line for each error in a refused topology. */
+export function describeError(error: unknown): string {
+  const message = messageOf(error);
+  const details = error instanceof ApiError ? error.findings.map((finding) => String(finding.message)) : [];
+  return [message, ...details.filter((detail) => !message.includes(detail))].join("\n");
+}
+
+export function Failure({ error }: { error: unknown }) {
+  if (!error) return null;
+  return (
+    <Notice tone="bad">
+      {describeError(error)
+        .split("\n")
+        .map((line) => (
+          <div>{line}</div>
+        ))}
+    </Notice>
+  );
+}

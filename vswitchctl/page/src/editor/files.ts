@@ -1,0 +1,91 @@
+/** Load, check and encode the text of topology files. */
+
+import { api, body, type Schemas } from "../api/client";
+import { isOperator } from "../state/session";
+
+const BYTE_ORDER_MARK = "\ufeff";
+
+/** A file whose `text` has LF line ends and no byte order mark. `encodeText` restores both. */
+export interface TextFile {
+  file: string;
+  text: string;
+  hasMark: boolean;
+  hasCrlf: boolean;
+}
+
+export type AppliedFile = Schemas["TopologyFileView"] & TextFile;
+export type Finding = Schemas["DocumentFindingView"];
+
+export function decodeText(file: string, raw: string): TextFile {
+  const hasMark = raw.startsWith(BYTE_ORDER_MARK);
+  return {
+    file,
+    text: raw.slice(hasMark ? 1 : 0).replace(/\r\n?/g, "\n"),
+    hasMark,
+    hasCrlf: raw.includes("\r\n"),
+  };
+}
+
+export function encodeText({ text, hasMark, hasCrlf }: TextFile): string {
+  return (hasMark ? BYTE_ORDER_MARK : "") + (hasCrlf ? text.replaceAll("\n", "\r\n") : text);
+}
+
+/** Read a file of the user's computer. Some Windows programs write UTF-16 with a byte order mark. */
+export async function readLocalFile(file: File): Promise<TextFile> {
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2).join()] ?? "utf-8";
+  try {
+    return decodeText(file.name, new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes));
+  } catch {
+    throw new Error(`The file ${file.name} is not valid ${encoding.toUpperCase()}. Save the file as UTF-8.`);
+  }
+}
+
+/** Return the text of a generation. A viewer gets regenerated text, and only for the current generation. */
+export async function loadFile(topology: string, generation?: number): Promise<AppliedFile> {
+  const view = isOperator.value
+    ? await body(
+        api.GET("/topologies/{topology}:file", { params: { path: { topology }, query: { generation } } }),
+      )
+    : await loadViewerFile(topology);
+  return { ...view, ...decodeText(view.file, view.text) };
+}
+
+async function loadViewerFile(topology: string): Promise<Schemas["TopologyFileView"]> {
+  const params = { path: { topology } };
+  const generation = (await loadHistory(topology)).at(-1)?.generation ?? 1;
+  const text = await body(api.GET("/topologies/{topology}:text", { params, parseAs: "text" }));
+  const file = `${topology}.generated.yaml`;
+  const [stored, { document }] = await Promise.all([
+    loadDocument(topology, generation),
+    checkText({ file, text }),
+  ]);
+  const lines: Record<string, number> = {};
+  for (const [entity, source] of Object.entries(document?.sources ?? {})) {
+    const cited = stored.sources?.[entity];
+    if (cited) lines[cited] ??= Number(source.split(":").at(-1));
+  }
+  const reason = "Only operators can read the applied file.";
+  return { topology, generation, file, text, original: false, reason, lines, standalone_nodes: [] };
+}
+
+export const loadHistory = (topology: string) =>
+  body(api.GET("/topologies/{topology}/history", { params: { path: { topology } } }));
+
+export const loadDocument = (topology: string, generation: number) =>
+  body(
+    api.GET("/topologies/{topology}/history/{generation}", { params: { path: { topology, generation } } }),
+  );
+
+/** Parse a text in the daemon. `document` is null if the text has an error. */
+export async function checkText({ file, text }: Pick<TextFile, "file" | "text">, signal?: AbortSignal) {
+  const reply = await body(api.POST("/topologies:read", { body: { file, text }, signal }));
+  return { document: reply.document, findings: [...reply.findings, ...reply.notes] };
+}
+
+/** Return whether a topology has changed. A change of comments does not create a generation. */
+export function hasChanged(base: AppliedFile, current: AppliedFile): boolean {
+  return base.generation !== current.generation || (base.original && base.text !== current.text);
+}
+
+export const baseName = (file: string) => file.slice(file.lastIndexOf("/") + 1);

@@ -1,0 +1,137 @@
+/** The History view: who changed what and when, the diff of each change, and the rollback. */
+
+import { useState } from "preact/hooks";
+import { api, body, type Schemas } from "../api/client";
+import { saveFile } from "../api/streams";
+import { Badge, Dialog, Loading, Notice, Table, View } from "../components";
+import { formatTime } from "../format";
+import { revision, useQuery } from "../state/resource";
+import { isOperator } from "../state/session";
+import { DiffView } from "./diff_view";
+import { Failure } from "./feedback";
+import { baseName, encodeText, loadFile, loadHistory } from "./files";
+import { proposeRollback } from "./proposals";
+import { ReviewDialog } from "./review_dialog";
+
+const MAX_CHANGES = 1000;
+
+type Change = Schemas["GenerationView"];
+
+async function loadChanges(signal: AbortSignal) {
+  const changes = await body(
+    api.GET("/topologies:history", { params: { query: { latest: MAX_CHANGES } }, signal }),
+  );
+  const time = (change: Change) => (change.time ? Date.parse(change.time) : 0);
+  return changes.sort((a, b) => time(b) - time(a) || b.generation - a.generation);
+}
+
+export function History() {
+  const { data: changes, error } = useQuery(loadChanges, [revision.value]);
+  const [shown, setShown] = useState<Change>();
+  const [target, setTarget] = useState<Change>();
+
+  function actions(change: Change) {
+    if (change.kind === "destroy") {
+      return (
+        <button class="small" onClick={() => setTarget({ ...change, generation: change.generation - 1 })}>
+          Restore…
+        </button>
+      );
+    }
+    return (
+      <span class="history-actions">
+        {isOperator.value && (
+          <button class="small" onClick={() => setShown(change)}>
+            Diff
+          </button>
+        )}
+        {!change.current && (
+          <button class="small" onClick={() => setTarget(change)}>
+            Roll back…
+          </button>
+        )}
+      </span>
+    );
+  }
+  return (
+    <View fill title="History" subtitle="The last 50 generations of each topology">
+      <Failure error={error} />
+      <Table
+        fill
+        label="History"
+        rows={changes}
+        rowKey={(change) => `${change.topology}/${change.generation}`}
+        empty="No topology has been applied yet."
+        columns={[
+          { title: "Topology", value: (change) => change.topology },
+          { title: "Generation", value: (change) => change.generation, render: generationCell, width: 1.4 },
+          {
+            title: "Change",
+            value: ({ kind, summary }) => (kind === "rollback" ? `rollback ${summary}` : summary),
+            width: 3,
+          },
+          {
+            title: "Time",
+            value: (change) => change.time ?? "",
+            render: ({ time }) => time && formatTime(time),
+            width: 1.5,
+          },
+          { title: "By", value: ({ by, host }) => [by, host].filter(Boolean).join(" on "), width: 1.3 },
+          { title: "Actions", value: () => "", render: actions, width: 1.7 },
+        ]}
+      />
+      {shown && <ChangeDialog change={shown} onClose={() => setShown(undefined)} />}
+      {target && (
+        <ReviewDialog
+          title={`Roll back topology ${target.topology}`}
+          rollbackTo={target.generation}
+          propose={() => proposeRollback(target.topology, target.generation)}
+          onClose={() => setTarget(undefined)}
+        />
+      )}
+    </View>
+  );
+}
+
+function generationCell({ generation, kind, current, confirm_by: deadline }: Change) {
+  return (
+    <>
+      {generation} {kind === "destroy" && <Badge tone="neutral">destroyed</Badge>}
+      {current && <Badge tone={deadline ? "warn" : "info"}>{deadline ? "unconfirmed" : "current"}</Badge>}
+    </>
+  );
+}
+
+function ChangeDialog({ change: { topology, generation }, onClose }: { change: Change; onClose(): void }) {
+  const { data, error } = useQuery(async () => {
+    const history = await loadHistory(topology);
+    const previous = history.find((entry) => entry.generation === generation - 1 && entry.kind !== "destroy");
+    return Promise.all([previous && loadFile(topology, previous.generation), loadFile(topology, generation)]);
+  }, []);
+  const [before, after] = data ?? [];
+  const footer = after && (
+    <button onClick={() => saveFile(baseName(after.file), new Blob([encodeText(after)]))}>
+      Download this generation
+    </button>
+  );
+  return (
+    <Dialog wide title={`Generation ${generation} of topology ${topology}`} onClose={onClose} footer={footer}>
+      <div class="review">
+        <Failure error={error} />
+        {data?.map(
+          (file) =>
+            file?.original === false && (
+              <Notice tone="info">
+                The text of generation {file.generation} is regenerated. {file.reason}
+              </Notice>
+            ),
+        )}
+        {after ? (
+          <DiffView file={baseName(after.file)} before={before?.text ?? ""} after={after.text} />
+        ) : (
+          !error && <Loading />
+        )}
+      </div>
+    </Dialog>
+  );
+}

@@ -1,0 +1,210 @@
+/** A plan: which traffic is gained or lost, and what changes in the topology and on the hosts. */
+
+import type { ComponentChildren } from "preact";
+import type { Schemas } from "../api/client";
+import { Badge, Notice } from "../components";
+import { count } from "../format";
+
+const MAX_ENTRIES = 200;
+const ACTION_TONES = { add: "ok", change: "warn", remove: "bad" } as const;
+
+type Traffic = Pick<Schemas["TrafficChange"], "gained" | "traffic" | "source" | "to" | "pairs"> & {
+  nat_address?: string;
+};
+
+export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
+  const { declared, impact } = plan;
+  const traffic = declared?.traffic ?? (impact ? trafficOfImpact(impact) : []);
+  if (
+    ![declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows].some((list) => list?.length)
+  ) {
+    return <p>Nothing would change in the network.</p>;
+  }
+  return (
+    <>
+      <Entries
+        name="traffic"
+        title="Effect on traffic"
+        entries={traffic}
+        render={trafficEntry}
+        omitted={declared?.traffic ? 0 : impact?.more}
+      />
+      {!traffic.length && (
+        <p class="soft">The same traffic is allowed between the endpoints before and after the change.</p>
+      )}
+      {!!impact?.ending && (
+        <Notice tone="warn">The change will end the open connections that are no longer allowed.</Notice>
+      )}
+      {!!impact?.replugged.length && (
+        <Notice tone="warn">The change reconnects these interfaces: {impact.replugged.join(", ")}.</Notice>
+      )}
+      <Entries
+        name="declared"
+        title="Changes in the topology"
+        entries={declared?.changes}
+        render={declaredEntry}
+      />
+      <Entries
+        name="addresses"
+        title="Changed IP addresses"
+        entries={declared?.addresses}
+        render={addressEntry}
+      />
+      <Entries
+        name="unmatched"
+        title="Names that match no VM yet"
+        entries={declared?.unmatched_vms}
+        render={unmatchedEntry}
+      />
+      <Entries
+        folded
+        name="rules"
+        title="Rules that allow or block this traffic"
+        entries={impact?.lines}
+        render={ruleEntry}
+        omitted={impact?.more}
+      />
+      <Entries
+        folded
+        name="devices"
+        title={`${count(plan.changes.length, "change")} to devices and ports`}
+        entries={plan.changes}
+        render={deviceEntry}
+      />
+    </>
+  );
+}
+
+interface EntriesProps<Entry> {
+  name: string;
+  title: string;
+  entries: Entry[] | undefined;
+  render(entry: Entry): ComponentChildren;
+  omitted?: number;
+  folded?: boolean;
+}
+
+function Entries<Entry>({ name, title, entries, render, omitted = 0, folded }: EntriesProps<Entry>) {
+  if (!entries?.length) return null;
+  const hidden = omitted + Math.max(0, entries.length - MAX_ENTRIES);
+  const list = (
+    <ul class={`plan-list plan-${name}`}>
+      {entries.slice(0, MAX_ENTRIES).map((entry) => (
+        <li>{render(entry)}</li>
+      ))}
+      {hidden > 0 && <li class="soft">The list omits {count(hidden, "more change")}.</li>}
+    </ul>
+  );
+  return folded ? (
+    <details>
+      <summary>{title}</summary>
+      {list}
+    </details>
+  ) : (
+    <section>
+      <h3>{title}</h3>
+      {list}
+    </section>
+  );
+}
+
+const cite = (source?: string | null) => source && <span class="soft"> ({source})</span>;
+
+function trafficEntry({ gained, traffic, source, to, pairs, nat_address: natAddress }: Traffic) {
+  return (
+    <>
+      <Badge tone={gained ? "ok" : "bad"}>{gained ? "gained" : "lost"}</Badge> <b>{traffic}</b>: {source} →{" "}
+      {to}
+      {pairs > 1 && ` and ${count(pairs - 1, "more pair")}`}
+      {natAddress && ` (NAT address ${natAddress})`}
+    </>
+  );
+}
+
+function declaredEntry({ action, kind, name, source, context, fields }: Schemas["DeclaredChange"]) {
+  return (
+    <>
+      <Badge tone={ACTION_TONES[action]}>{action}</Badge> {kind} <b>{name}</b>
+      {cite(source)}
+      {context && <div class="soft">{context}</div>}
+      {fields.map((field) => (
+        <div class="mono">
+          {field.key}:{" "}
+          {action === "change"
+            ? `${field.old ?? "(none)"} → ${field.new ?? "(none)"}`
+            : (field.new ?? field.old)}
+        </div>
+      ))}
+    </>
+  );
+}
+
+function addressEntry(change: Schemas["AddressChange"]) {
+  return (
+    <>
+      {change.name}: {change.old.join(", ") || "(none)"} → {change.new.join(", ") || "(none)"}
+      <div class="soft">{change.consequence}</div>
+    </>
+  );
+}
+
+function unmatchedEntry({ name, used_by: uses, suggestion }: Schemas["UnmatchedName"]) {
+  return (
+    <>
+      {name}
+      {cite(uses.map((use) => use.source ?? use.entity).join(", "))}
+      {suggestion && <div class="soft">Did you mean {suggestion}?</div>}
+    </>
+  );
+}
+
+function ruleEntry(line: Schemas["ImpactLine"]) {
+  return (
+    <>
+      {trafficEntry(trafficOfLine(line))}
+      <div>
+        Now: {line.before}
+        {cite(line.before_line)}
+      </div>
+      <div>
+        Afterwards: {line.reason}
+        {cite(line.line)}
+      </div>
+    </>
+  );
+}
+
+function deviceEntry({ action, kind, name, host, reason }: Schemas["ChangeView"]) {
+  return (
+    <>
+      {action} {kind} {name}
+      {host && ` on ${host}`}
+      {cite(reason)}
+    </>
+  );
+}
+
+/** Derive the changes of the traffic for a plan that has no summary of them. */
+function trafficOfImpact(impact: Schemas["ImpactView"]): Traffic[] {
+  const translated = (paths: Schemas["OutsideView"][], gained: boolean) =>
+    paths.map((path) => ({
+      gained,
+      traffic: path.service || "all permitted traffic",
+      source: path.incoming ? "outside" : path.endpoint,
+      to: path.incoming ? path.endpoint : "outside",
+      pairs: 1,
+      nat_address: path.address,
+    }));
+  return [
+    ...impact.lines.map(trafficOfLine),
+    ...translated(impact.outside_lost, false),
+    ...translated(impact.outside_gained, true),
+  ];
+}
+
+/** Join kinds of traffic such as "tcp 80 (IPv4)". The IP version is omitted if both versions are present. */
+function trafficOfLine(line: Schemas["ImpactLine"]): Traffic {
+  const versionsByName = Map.groupBy(line.traffic, (kind) => kind.split(" (IPv")[0]);
+  const names = [...versionsByName].map(([name, versions]) => (versions.length > 1 ? name : versions[0]));
+  return { ...line, traffic: names.join(", ") };
+}

@@ -1,0 +1,90 @@
+/** Plan a change, and carry it out only if the topology is still as the user has seen it. */
+
+import { api, body, type Schemas } from "../api/client";
+import { isOperator } from "../state/session";
+import {
+  type AppliedFile,
+  checkText,
+  encodeText,
+  hasChanged,
+  loadDocument,
+  loadFile,
+  type TextFile,
+} from "./files";
+
+/** The number of seconds to wait for the hosts. It is shorter than every confirmation timer. */
+const APPLY_TIMEOUT = 30;
+const MAX_LISTED_ERRORS = 10;
+
+export interface Proposal {
+  plan: Schemas["PlanView"];
+  before?: AppliedFile;
+  after?: TextFile;
+  warnings: string[];
+  /** Store the change. With `confirm`, the change is rolled back after that number of seconds. */
+  commit(confirm?: number): Promise<Schemas["OperationView"]>;
+}
+
+type TopologyDocument = Awaited<ReturnType<typeof loadDocument>>;
+
+const planDocument = (document: TopologyDocument) =>
+  body(api.POST("/topologies:plan", { params: { query: { impact: true } }, body: document })) as Promise<
+    Schemas["PlanView"]
+  >;
+
+const precondition = (generation: number) =>
+  generation ? { "If-Match": `"${generation}"` } : { "If-None-Match": "*" };
+
+function refuseIfChanged(base: AppliedFile, current: AppliedFile | undefined) {
+  if (current && !hasChanged(base, current)) return;
+  throw new Error(
+    `Topology ${base.topology} was ${current ? "changed" : "destroyed"} after you started this change. ` +
+      "Nothing was applied. Close this dialog, and check the current topology.",
+  );
+}
+
+/** Plan a new text. `base` is the applied file from which the text was derived. */
+export async function proposeText(after: TextFile, base?: AppliedFile): Promise<Proposal> {
+  const { document, findings } = await checkText(after);
+  const describe = (severity: string) =>
+    findings
+      .filter((finding) => finding.severity === severity)
+      .map(({ line, message, remedy }) => `Line ${line}: ${message}${remedy && `; ${remedy}`}`);
+  if (!document)
+    throw new Error(["The file has errors.", ...describe("error").slice(0, MAX_LISTED_ERRORS)].join("\n"));
+  const plan = await planDocument(document);
+  const name = plan.topology;
+  const before = plan.generation ? await loadFile(name) : undefined;
+  const warnings = describe("warning");
+  if (base?.topology === name) refuseIfChanged(base, before);
+  else if (base)
+    warnings.push(`The file describes topology ${name}. Topology ${base.topology} stays as it is.`);
+  const asYaml = !/\.(json|graphml)$/i.test(after.file);
+
+  async function commit(confirm?: number) {
+    if (before) refuseIfChanged(before, await loadFile(name));
+    return body(
+      api.PUT("/topologies/{name}", {
+        params: { path: { name }, query: { wait: APPLY_TIMEOUT, confirm, file: after.file } },
+        headers: {
+          ...precondition(plan.generation),
+          "Content-Type": `application/${asYaml ? "yaml" : "json"}`,
+        },
+        body: document as TopologyDocument,
+        bodySerializer: () => (asYaml ? encodeText(after) : JSON.stringify(document)),
+      }),
+    );
+  }
+  return { plan, before, after, warnings, commit };
+}
+
+export async function proposeRollback(topology: string, generation: number): Promise<Proposal> {
+  const plan = await planDocument(await loadDocument(topology, generation));
+  const [before, after] = isOperator.value
+    ? await Promise.all([plan.generation ? loadFile(topology) : undefined, loadFile(topology, generation)])
+    : [];
+  const params = { path: { topology }, query: { generation, wait: APPLY_TIMEOUT } };
+  const commit = () =>
+    body(api.POST("/topologies/{topology}:rollback", { params, headers: precondition(plan.generation) }));
+  return { plan, before, after, warnings: [], commit };
+}

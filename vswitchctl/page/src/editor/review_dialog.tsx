@@ -1,0 +1,157 @@
+/** The dialog through which every change of a topology passes: the diff, the plan, and the apply. */
+
+import { useState } from "preact/hooks";
+import type { Schemas } from "../api/client";
+import { Dialog, Loading, Notice } from "../components";
+import { count } from "../format";
+import { refresh, revision, useQuery } from "../state/resource";
+import { isOperator } from "../state/session";
+import { Confirmation } from "./confirmation";
+import { DiffView } from "./diff_view";
+import { describeError, Failure, useTask } from "./feedback";
+import { baseName, loadHistory } from "./files";
+import { PlanSummary } from "./plan_summary";
+import type { Proposal } from "./proposals";
+
+const TIMER_MINUTES = [1, 5, 15];
+const DEFAULT_TIMER_MINUTES = 5;
+
+interface Props {
+  title: string;
+  propose(): Promise<Proposal>;
+  onClose(): void;
+  onBack?(): void;
+  onApplied?(topology: string): void;
+  warnings?: string[];
+  /** The generation to restore. A rollback has no confirmation timer. */
+  rollbackTo?: number;
+}
+
+export function ReviewDialog({
+  title,
+  propose,
+  onClose,
+  onBack,
+  onApplied,
+  warnings = [],
+  rollbackTo,
+}: Props) {
+  const { data: proposal, error } = useQuery(
+    () => propose().catch((cause) => Promise.reject(new Error(describeError(cause)))),
+    [],
+  );
+  const [minutes, setMinutes] = useState(DEFAULT_TIMER_MINUTES);
+  const [operation, setOperation] = useState<Schemas["OperationView"]>();
+  const task = useTask();
+  if (operation) return <Outcome title={title} operation={operation} onClose={onClose} />;
+
+  async function apply({ commit }: Proposal) {
+    const result = await commit(minutes * 60 || undefined).finally(refresh);
+    setOperation(result);
+    onApplied?.(result.topology);
+  }
+  const canApply = proposal && isOperator.value;
+  const footer = (
+    <>
+      {canApply && !rollbackTo && (
+        <select
+          class="review-timer"
+          aria-label="Confirmation timer"
+          value={minutes}
+          onChange={(event) => setMinutes(Number(event.currentTarget.value))}
+        >
+          {TIMER_MINUTES.map((value) => (
+            <option value={value}>Roll back unless confirmed in {count(value, "minute")}</option>
+          ))}
+          <option value={0}>Apply without a timer</option>
+        </select>
+      )}
+      <button disabled={task.isBusy} onClick={onBack ?? onClose}>
+        {onBack ? "Back" : "Cancel"}
+      </button>
+      {canApply && (
+        <button
+          class={rollbackTo ? "danger" : "primary"}
+          disabled={task.isBusy}
+          onClick={() => task.run(() => apply(proposal))}
+        >
+          {task.isBusy ? "Applying …" : rollbackTo ? `Roll back to generation ${rollbackTo}` : "Apply"}
+        </button>
+      )}
+    </>
+  );
+  return (
+    <Dialog wide title={title} onClose={onClose} footer={footer}>
+      <div class="review">
+        {!!(error || task.error) && (
+          <div ref={(element) => element?.scrollIntoView({ block: "nearest" })}>
+            <Failure error={error || task.error} />
+          </div>
+        )}
+        {proposal ? <Details proposal={proposal} warnings={warnings} /> : !error && <Loading />}
+      </div>
+    </Dialog>
+  );
+}
+
+function Details({ proposal, warnings }: { proposal: Proposal; warnings: string[] }) {
+  const { plan, before, after } = proposal;
+  // Each host repeats the warnings of the file, without their lines.
+  const hostWarnings = plan.warnings.filter((warning) => {
+    const message = /topology: warning: .*?: (.*)/s.exec(warning)?.[1];
+    return !message || !proposal.warnings.some((listed) => listed.endsWith(message));
+  });
+  return (
+    <>
+      {[...new Set([...warnings, ...proposal.warnings, ...hostWarnings])].map((text) => (
+        <Notice tone="warn">{text}</Notice>
+      ))}
+      {before && !before.original && (
+        <Notice tone="info">The current text is regenerated. {before.reason}</Notice>
+      )}
+      {after && <DiffView file={baseName(after.file)} before={before?.text ?? ""} after={after.text} />}
+      <PlanSummary plan={plan} />
+      {!isOperator.value && <Notice tone="info">You need the operator role to apply a change.</Notice>}
+    </>
+  );
+}
+
+function Outcome({
+  title,
+  operation,
+  onClose,
+}: Pick<Props, "title" | "onClose"> & { operation: Schemas["OperationView"] }) {
+  const { topology, generation, state } = operation;
+  const history = useQuery(() => loadHistory(topology), [revision.value]);
+  const latest = history.data?.at(-1);
+  const waiting = operation.hosts.filter((host) => host.state === "running").map((host) => host.host);
+  return (
+    <Dialog title={title} onClose={onClose} footer={<button onClick={onClose}>Done</button>}>
+      <div class="review">
+        {latest && latest.generation > generation ? (
+          <Notice tone="warn">
+            Generation {latest.generation} ({latest.kind}) has replaced your change: {latest.summary}.
+          </Notice>
+        ) : state === "done" ? (
+          <Notice tone="ok">
+            Topology {topology} was applied and is at generation {generation}.
+          </Notice>
+        ) : (
+          <Notice tone="warn">
+            Generation {generation} is stored, but {waiting.join(", ") || "a host"} did not finish applying it
+            in time. The Overview shows the progress.
+          </Notice>
+        )}
+        <Failure error={history.error} />
+        {latest?.confirm_by && latest.generation === generation && (
+          <Confirmation
+            topology={topology}
+            generation={generation}
+            deadline={latest.confirm_by}
+            onConfirmed={onClose}
+          />
+        )}
+      </div>
+    </Dialog>
+  );
+}
