@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import cycle
 
 from vswitchctl.model.switch import ForwardNat
 from vswitchctl.pipeline import fields as f
@@ -38,10 +39,16 @@ def client_shares(forward: ForwardNat, source_port: f.Field) -> Iterator[tuple[M
     """Distribute clients across the servers of a port forwarding rule, by source port.
 
     Yield (match, DNAT action, server port). The server port is 0 if NAT keeps the original port.
+
+    The working servers keep their clients, and share the clients of the failed servers. If all servers have
+    failed, the health check itself may be wrong, so all servers stay in use.
     """
     count = len(forward.targets)
     shares = 1 << max(CLIENT_BITS, (count - 1).bit_length()) if count > 1 else 1
+    # Start with the last server, because the first servers get the remainder of the division.
+    substitutes = cycle(target for target in reversed(forward.targets) if target not in forward.failed)
     for share in range(shares):
-        address, port = forward.targets[share % count]
+        target = forward.targets[share % count]
+        address, port = next(substitutes, target) if target in forward.failed else target
         match: Match = {source_port: (share << 1, shares - 1 << 1)} if shares > 1 else {}
         yield match, nat("dst", 4, address, port or None), port

@@ -60,6 +60,7 @@ OF_NOTHING = {
     "cannot write the file %s, so the hit counts of some ACL rules will be lost when the daemon restarts: %s",
     "cannot read the file %s, so the earlier hit counts of some ACL rules are lost: %s",
     "cannot check the switches for faults: %s",
+    "cannot read the failed targets from %s: %s",
     "cannot restore the nftables table that keeps the TAP devices of VMs out of Linux bridges: %s",
     (
         "the nftables table 'bridge vswitchctl' was deleted, and the daemon restored it. While the "

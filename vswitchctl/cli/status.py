@@ -32,6 +32,7 @@ LABELS: Final = {
     "gateway": "Gateways",
     "next-hop": "Next hops",
     "nat": "NAT pools",
+    "forward-target": "Forward targets",
     "dhcp": "DHCP services",
     "address-range": "Address ranges",
     "vm-interface": "VM interfaces",

@@ -12,6 +12,7 @@ from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Places, Stored
 from vswitchctl.model.state.resources import Device, Facts, PortKey, TunnelEnds
+from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
@@ -67,6 +68,7 @@ DEVICE_USES = Value[Mapping[str, DeviceUse]]("used")
 HEARTBEATS = Value[Mapping[PortKey, frozenset[int]]]("heard", compare=True)
 SHARED_DEVICES = Value[frozenset[str]]("moved")
 MISSING_MODULES = Value[frozenset[str]]("missing_modules", compare=True)
+FAILED_PROBES = Value[frozenset[ProbeKey]]("failed_probes", compare=True)
 FACT_INPUTS: tuple[Value[Any], ...] = (
     OFPORTS,
     SYSTEM_DATAPATH,
@@ -79,6 +81,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
     HEARTBEATS,
     SHARED_DEVICES,
     MISSING_MODULES,
+    FAILED_PROBES,
 )
 
 

@@ -28,7 +28,7 @@ from vswitchctl.intent.full_replica import FullReplica
 from vswitchctl.intent.reporter import Reporter
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pki.directory import Directory
-from vswitchctl.reconcile.feature_hooks import create_status_reporters
+from vswitchctl.reconcile.feature_hooks import create_status_reporters, restore_facts
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
@@ -93,6 +93,7 @@ def run(settings: Settings, switch: Switch) -> None:
             ),
             status_reporters=create_status_reporters(),
         )
+        restore_facts(loop, settings.state_dir)
         loop.watch(recorder)
         loop.watch(instruments)
         # Record each restart of dnsmasq as an event.

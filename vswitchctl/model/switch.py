@@ -641,6 +641,7 @@ class ForwardNat(NamedTuple):
     - `protocol` is the IP protocol number.
     - `ports` contains the outside ports to match, as (value, mask) pairs.
     - `targets` contains the inside (address, port) pairs. Port 0 keeps the packet's destination port.
+    - `failed` contains the targets that fail their health check.
     """
 
     number: int
@@ -648,6 +649,7 @@ class ForwardNat(NamedTuple):
     protocol: int
     ports: tuple[tuple[int, int], ...]
     targets: tuple[tuple[int, int], ...]
+    failed: frozenset[tuple[int, int]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

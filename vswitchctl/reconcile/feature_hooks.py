@@ -15,6 +15,7 @@ from vswitchctl.model.views.events import NewEvent
 from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import StatusReporter
+from vswitchctl.reconcile.snapshot import SubmittedFacts
 
 
 class BackgroundWorker(Protocol):
@@ -59,6 +60,15 @@ class RuntimeHooks(Hooks):
     """This hook creates the feature's sources of address announcements, such as gratuitous ARP."""
     status_reporter: Callable[[], StatusReporter] | None = None
     """This hook creates the feature's status reporter, which lists the resources that are not ready."""
+    saved_facts: Callable[[Path], SubmittedFacts] = lambda _: {}
+    """This hook reads the facts that the first reconcile pass needs from the state directory."""
+
+
+def restore_facts(loop: LoopHandle, state_dir: Path) -> None:
+    """Submit the facts that the features have saved. Call this function before the loop starts."""
+    for hooks in load_hooks(RuntimeHooks).values():
+        for fact, value in hooks.saved_facts(state_dir).items():
+            loop.submit(fact, value)
 
 
 def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

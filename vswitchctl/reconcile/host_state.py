@@ -39,6 +39,7 @@ from vswitchctl.reconcile.host_protection import HostProtection
 from vswitchctl.reconcile.prepared_states import PreparedStates
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.snapshot import (
+    FAILED_PROBES,
     IGNORED_HEARTBEATS,
     PREDICTED_TOPOLOGIES,
     TRANSFERRED_ZONES,
@@ -277,6 +278,7 @@ class HostState:
             self._placeholder_facts,
             moved,
             self._missing_modules,
+            FAILED_PROBES.value_in(self.submitted),
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:

@@ -13,6 +13,7 @@ from typing import Any, Final, Generic, TypeVar, cast
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.model.state.domains import VmAdmission
 from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.reconcile.passes import Pass, PassStep
 from vswitchctl.reconcile.watchdog import Activity
@@ -41,6 +42,7 @@ SubmittedFacts = Mapping[Fact[Any], object]
 TRANSFERRED_ZONES: Final = Fact("conntrack zones with connections from another host", frozenset[int]())
 PREDICTED_TOPOLOGIES: Final = Fact("topologies after the running migrations", SameObjects(()))
 VM_ADMISSION: Final = Fact("VMs that may also run on another host", VmAdmission())
+FAILED_PROBES: Final = Fact("health checks that the targets of port forwards fail", frozenset[ProbeKey]())
 IGNORED_HEARTBEATS: Final = Fact("heartbeats of hosts whose daemon is stopped", frozenset[int]())
 
 

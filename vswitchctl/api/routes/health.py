@@ -63,6 +63,13 @@ async def status(request: Request, host: HostDep, waiting: WaitingDep) -> Status
     return await in_thread(waiting, lambda: _site_status(host, peers_of(request), not is_of_one(request)))
 
 
+def collect_health(host: Host, peers: Peers, hosts: set[str], kind: PartKind) -> list[HealthView]:
+    """Return the health of one kind of part on this host and on `hosts`. Skip hosts that do not reply."""
+    request = PeerRequest(f"{PREFIX}/health", (("kind", kind),), seconds=HEALTH_TIMEOUT)
+    replies = peers.ask_all(request, hosts - {host.name})
+    return [*host.health.views((kind,)), *_parse_successful_replies(replies, HealthView)]
+
+
 def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}

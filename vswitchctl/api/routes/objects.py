@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import Query
+from fastapi import Depends, Query
 
 from vswitchctl.api.dependencies import HostDep, TenantDep
-from vswitchctl.api.fan_out import EverywhereDep
+from vswitchctl.api.fan_out import EverywhereDep, Peers, peers_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.api.routes.health import collect_health
 from vswitchctl.api.tenant_views import own_address, own_interface, own_node, own_route, own_translation
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.diagnostics.inventory.endpoints import portgroup_views
 from vswitchctl.features.acl.views import acl_summary_views
+from vswitchctl.features.health_checks.views import add_target_health, find_probing_hosts
 from vswitchctl.features.nat.views import nat_views
 from vswitchctl.features.routing.views import route_views
 from vswitchctl.model.views.objects import (
@@ -72,9 +74,12 @@ def routes(host: HostDep, tenant: TenantDep) -> tuple[RouteView, ...]:
 
 @router.get("/nat", tags=["routers"])
 @access(tenants=True)
-def nat(host: HostDep, tenant: TenantDep) -> tuple[NatView, ...]:
+def nat(host: HostDep, tenant: TenantDep, peers: Annotated[Peers, Depends(peers_of)]) -> tuple[NatView, ...]:
     """List the source NAT addresses, the floating IPs and the port forwards of each router."""
     views = host.inventory.list_views(nat_views)
+    if any(view.check for view in views):
+        reports = collect_health(host, peers, find_probing_hosts(host.store.read()), "forward-target")
+        views = tuple(add_target_health(views, reports))
     return tenant.reduced(views, own_translation) if tenant else views
 
 

@@ -289,8 +289,11 @@ CATALOG: Final[dict[str, Noun]] = {
     "nat": Noun(
         "NAT entry",
         _create_reader("/nat"),
-        ("router", "topology", "kind", "outside", "address", "port", "target", "inside", "state", "source"),
-        optional=("port", "inside"),
+        (
+            *("router", "topology", "kind", "outside", "address", "port", "target", "inside"),
+            *("check", "state", "health", "source"),
+        ),
+        optional=("port", "inside", "check"),
         cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
         names=_nat_names,
         no_match=(

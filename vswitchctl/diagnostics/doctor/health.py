@@ -18,6 +18,7 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "gateway": ("paths", "gateways"),
     "next-hop": ("paths", "next hops"),
     "nat": ("switch", "ports of NAT"),
+    "forward-target": ("paths", "targets of forwards"),
     "dhcp": ("daemon", "DHCP and DNS"),
     "address-range": ("daemon", "address ranges"),
     "vm-interface": ("libvirt", "interfaces of VMs"),

@@ -157,6 +157,8 @@ class HostNames:
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
                 names[bridge][number] = f"DHCP and DNS service of network {owner.entity.split('/')[1]}"
+            elif owner.entity.startswith("routers/"):
+                names[bridge][number] = f"health checks of router {owner.entity.removeprefix('routers/')}"
         return names
 
     @cached_property

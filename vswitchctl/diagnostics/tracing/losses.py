@@ -82,7 +82,9 @@ class Losses:
     def _up_to_step(self, last: int) -> Iterator[Loss]:
         source, walk = self._source, self._walk
         yield from self._at_port(source.bridge, source.port, -1, source.network)
-        new_nat_steps = {translation.step for translation in walk.translations if translation.is_new}
+        new_nat_steps = {
+            translation.step: translation for translation in walk.translations if translation.is_new
+        }
         for step in walk.way_to(last):
             if (crossing := walk.crossings.get(step)) is not None:
                 exit_, bridge, port = crossing
@@ -94,6 +96,7 @@ class Losses:
                 yield from (loss._replace(far_bridge=bridge) for loss in losses)
             if step in new_nat_steps:
                 yield from self._at_nat(step)
+                yield from self._at_failed_target(step, *new_nat_steps[step].after)
 
     def _at_port(self, bridge: str, port: int, step: int, network: str, peer: str = "") -> Iterator[Loss]:
         name = self._hosts.names.port_names.get((bridge, port), "")
@@ -148,9 +151,18 @@ class Losses:
             return
         router = cause[0].entity.removeprefix("routers/")
         blocks = self._faults(self._walk.steps[step].bridge).at_nat
-        router_blocks = (block for block in blocks if block.blockage.nat_router == router)
+        router_blocks = (
+            block for block in blocks if block.blockage.nat_router == router and not block.blockage.forward
+        )
         for fault in self._matching(router_blocks, self._source.network):
             yield Loss(fault, step, f"in the source NAT of router {router}")
+
+    def _at_failed_target(self, step: int, address: str, port: str) -> Iterator[Loss]:
+        """Yield a loss if a port forward selects a failed target, as it does if all targets have failed."""
+        cause, faults = self._owner(step), self._faults(self._walk.steps[step].bridge)
+        for fault, blockage in faults.failed_targets(*cause) if cause else ():
+            if blockage.target in (address, f"{address}:{port}"):
+                yield Loss(fault, step, f"or answered with an error at {address}:{port}")
 
     def _matching(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:
         for fault, blockage in blocks:

@@ -10,7 +10,9 @@ from typing import Final, NamedTuple
 from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS, Peers
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView, ReadHealth
 from vswitchctl.time_scale import scaled
 
@@ -66,6 +68,15 @@ class HostFaults:
     @property
     def blocks_packets(self) -> bool:
         return bool(self.at_port or self.at_next_hop or self.at_nat)
+
+    def failed_targets(self, router: Owner, rule: int) -> list[Block]:
+        """Return the failed targets of a port forward. `rule` is the rule number in the flow's cookie."""
+        return [
+            block
+            for block in self.at_nat
+            if Owner(block.fault.topology, f"routers/{block.blockage.nat_router}") == router
+            and block.blockage.forward == rule - FORWARD_RULE
+        ]
 
 
 class SiteFaults:

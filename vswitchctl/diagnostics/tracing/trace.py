@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers, protocol_word
+from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
@@ -21,6 +21,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
+from vswitchctl.diagnostics.tracing.nat_targets import find_traced_target
 from vswitchctl.diagnostics.tracing.packet import (
     UNDECLARED_HOST_MAC,
     Packet,
@@ -48,7 +49,6 @@ from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.queries.nat import find_nat_target
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
@@ -373,7 +373,7 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
             return None
         hosts.meet(text)
         return find_sender(hosts.names, text)
-    if (inner := _find_nat_target(source, address, request, headers)) is not None:
+    if (inner := find_traced_target(hosts, source, address, request, headers)) is not None:
         hosts.meet(inner)
         return find_sender(hosts.names, inner)
     version = ip_address(address).version
@@ -389,14 +389,6 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
                 with suppress(UserError):  # Skip an endpoint that is currently disconnected.
                     return find_sender(hosts.names, f"{topology.name}/{end}")
     return None
-
-
-def _find_nat_target(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
-    """Return the interface to which NAT forwards the packets for an external address, or None."""
-    protocol = protocol_word(headers) or request.protocol
-    port = int(headers.get(f"{protocol}_dst") or request.port or 0)
-    nat_target = find_nat_target(source.topology, address, protocol, port)
-    return None if nat_target is None else f"{source.topology.name}/{nat_target.end}"
 
 
 def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:

@@ -108,6 +108,18 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
         ),
         [f"networks/{name}" for name, network in topology.networks.items() if network.dhcp],
     )
+    yield (
+        "health-checks",
+        (
+            "Health checks reach the forwarded ports of their targets even if an ACL denies them. It is "
+            "assumed that no system on a LAN between the hosts forges the health checks of these routers: {}."
+        ),
+        [
+            f"routers/{name}"
+            for name, router in topology.routers.items()
+            if any(forward.check for forward in router.forwards)
+        ],
+    )
 
 
 def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forward, Range, pool_range
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Interface, Router, Topology
+from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.topology.queries.acl_verdicts import Rulings
 from vswitchctl.topology.queries.nat import floating_target, forward_address, inner_address, target
@@ -143,6 +144,17 @@ def map_nat_addresses(topology: Topology) -> dict[str, tuple[str, int]]:
 def _has_routed_ipv4(topology: Topology, interface: Interface) -> bool:
     network = topology.networks[interface.network]
     return any(ip_interface(text).version == 4 and is_routed(network, text) for text in interface.ip)
+
+
+def find_failed_check(way: NatPath, topology: Topology, faults: Sequence[HealthView]) -> HealthView | None:
+    """Return the fault if the path leads through a port forward to a target that fails its health check."""
+    address = str(IPv4Address(inner_address(topology, way.end) or 0))
+    for fault in faults:
+        for blockage in fault.blocks:
+            is_same_forward = (blockage.nat_router, FORWARD_RULE + blockage.forward) == (way.router, way.rule)
+            if is_same_forward and blockage.target.partition(":")[0] == address:
+                return fault
+    return None
 
 
 def outside_view(stored: Stored, way: NatPath) -> OutsideView:

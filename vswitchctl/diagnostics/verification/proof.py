@@ -31,7 +31,12 @@ from vswitchctl.diagnostics.verification.expected_matrix import (
 )
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
-from vswitchctl.diagnostics.verification.outside import NatPath, find_nat_paths, outside_view
+from vswitchctl.diagnostics.verification.outside import (
+    NatPath,
+    find_failed_check,
+    find_nat_paths,
+    outside_view,
+)
 from vswitchctl.diagnostics.verification.packets import (
     ISOLATION_REASONS,
     SentPacket,
@@ -230,6 +235,9 @@ class _Proof:
         Raise UserError if the path is unpredictable because several hosts could act as the gateway.
         """
         topology = self._stored.topology
+        if fault := find_failed_check(way, topology, self._hosts.faults.of_topology(topology.name)):
+            self.blocked.add(fault, *_pair_of(way))
+            return True
         outer = topology.routers[way.router].outside or ""
         uplinks = uplinks_of(topology, outer)
         inner = self._locate_endpoint(way.end)

@@ -16,8 +16,9 @@ from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import MISSING_MODULES, SYSTEM_DATAPATH
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
+from vswitchctl.features.health_checks.compile_targets import checked_translations
 from vswitchctl.features.lan.compile_active_gateway import bridge_gateways
-from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops, bridge_translations
+from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops
 from vswitchctl.model.switch import LanGateway, SwitchNat
 
 
@@ -50,8 +51,8 @@ def _missing_modules(
     }
 
 
-@step(bridge_translations, bridge_gateways, _missing_modules)
-def _nats(
+@step(checked_translations, bridge_gateways, _missing_modules)
+def bridge_nats(
     translations: Mapping[str, Sequence[SwitchNat]],
     gateways: Mapping[str, Sequence[LanGateway]],
     missing: Mapping[str, frozenset[str]],
@@ -74,4 +75,4 @@ def _nats(
     }
 
 
-HOOKS = CompileHooks(macs=_next_hop_macs, switch_fields={"nats": _nats})
+HOOKS = CompileHooks(macs=_next_hop_macs, switch_fields={"nats": bridge_nats})

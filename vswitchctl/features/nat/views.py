@@ -41,6 +41,7 @@ def _translations(stored: Stored, name: str, router: Router) -> Iterator[dict[st
                 "address": "" if outside_address is None else str(IPv4Address(outside_address)),
                 "protocol": forward.protocol,
                 "port": forward.port,
+                "check": forward.check or "",
                 "source": stored.source(entity, FORWARD_RULE + number),
                 "description": forward.description,
                 **_target_fields(text, target(stored.topology, router, text)),
@@ -50,5 +51,4 @@ def _translations(stored: Stored, name: str, router: Router) -> Iterator[dict[st
 def _target_fields(text: str, resolved: Target | None) -> dict[str, Any]:
     if resolved is None:
         return {"target": text, "state": "waiting"}
-    port = f":{resolved.port}" if resolved.port else ""
-    return {"target": text, "interface": resolved.end, "inside": f"{IPv4Address(resolved.address)}{port}"}
+    return {"target": text, "interface": resolved.end, "inside": resolved.inside}

@@ -52,6 +52,11 @@ def nat_hop_mac(topology: str, router: str, address: str) -> str:
     return derived_mac(topology, f"nat::{router}::{address}")
 
 
+def health_check_mac(topology: str, network: str) -> str:
+    """Return the first of the 256 source MAC addresses of the health checks in a network."""
+    return derived_mac(topology, f"health-check::{network}")[:-2] + "00"
+
+
 def probe_mac(topology: str, host: str) -> str:
     """Return the source MAC address of a host's loop detection frames."""
     return derived_mac(topology, f"loop-probe::{host}")

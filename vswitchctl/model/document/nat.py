@@ -20,6 +20,12 @@ MAX_POOL = 256
 Each address needs one flow, and supports 64,512 connections to the same server.
 """
 
+MAX_PROBING_BRIDGES = 256
+"""The maximum number of bridges that can send a router's health checks. One byte identifies the bridge."""
+
+_CHECK = r"[tT][cC][pP]|/[A-Za-z0-9._~!$&'()*+,;=:@/?%-]{0,254}"
+"""The values of the key `check`. A path can contain the characters of RFC 3986 sections 3.3 and 3.4."""
+
 _PORTS = re.compile(r"\s*(\d{1,5})\s*(?:-\s*(\d{1,5})\s*)?")
 
 
@@ -58,6 +64,16 @@ def _parse_ports(value: object) -> object:
     return str(first) if first == last else f"{first}-{last}"
 
 
+def _parse_check(value: object) -> str:
+    if not isinstance(value, str) or not re.fullmatch(_CHECK, value):
+        raise ValueError(
+            "a health check must be 'tcp' or an HTTP path of at most 255 characters, e.g. /healthz; "
+            "percent-encode spaces and other special characters"
+        )
+    return value if value.startswith("/") else "tcp"
+
+
+Check = Annotated[str, BeforeValidator(_parse_check)]
 OuterAddress = Annotated[str, AfterValidator(_parse_outside_address)]
 Pool = Annotated[str, AfterValidator(_parse_pool)]
 Ports = Annotated[str, BeforeValidator(_parse_ports)]
@@ -102,6 +118,17 @@ class Forward(BaseModel):
         description=(
             "The outside IPv4 address on which the router accepts the connections. Default: the first "
             "address in the router's 'nat' key."
+        ),
+    )
+    check: Check | None = key(
+        None,
+        since="0.8.0",
+        schema={"type": "string", "pattern": f"^(?:{_CHECK})$"},
+        examples=["tcp", "/healthz"],
+        description=(
+            "The health check for the targets of a TCP port forward. With 'tcp', a target must accept a "
+            "connection. With an HTTP path, a target must reply with a status from 200 to 399. A failed "
+            "target gets no new connections, unless all targets have failed. Default: no health check."
         ),
     )
     description: str = key("", description="A free-text comment, which does not affect the network.")

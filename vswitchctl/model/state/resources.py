@@ -19,6 +19,7 @@ from vswitchctl.model.state.owner import OWNER_PREFIX as OWNER_PREFIX  # noqa: P
 from vswitchctl.model.state.owner import Owner as Owner  # noqa: PLC0414
 from vswitchctl.model.state.queue import QueuesSpec
 from vswitchctl.model.state.sflow import SflowSpec
+from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 
 if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe
@@ -528,6 +529,7 @@ class DesiredState:
     - `services` maps each namespace to the DHCP and DNS service that runs in it.
     - `faults` holds the error of each topology that does not compile.
     - `next_hop_probes` lists the next hops whose reachability this host monitors.
+    - `target_probes` lists the health checks that this host runs for the targets of port forwards.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -546,6 +548,7 @@ class DesiredState:
     services: Mapping[str, ServiceSpec] = field(default_factory=dict)
     faults: Mapping[str, str] = field(default_factory=dict)
     next_hop_probes: tuple[NextHopProbe, ...] = ()
+    target_probes: Mapping[ProbeKey, TargetProbe] = field(default_factory=dict)
 
     def answers_for(self, topology: str, network: str) -> bool:
         """Check whether this host currently acts as the network's gateway on the physical LAN."""
@@ -572,6 +575,7 @@ class Facts:
     - `heard` holds, for each port that receives heartbeats, the IDs of the sending hosts.
     - `moved` contains the uplink NICs for which the host uses a substitute device, such as 'eth0-host'.
     - `missing_modules` contains the NAT helper modules that the kernel cannot load.
+    - `failed_probes` contains the health checks that the targets of port forwards currently fail.
     """
 
     ofports: Mapping[PortKey, int] = field(default_factory=dict)
@@ -585,6 +589,7 @@ class Facts:
     heard: Mapping[PortKey, frozenset[int]] = field(default_factory=dict)
     moved: frozenset[str] = frozenset()
     missing_modules: frozenset[str] = frozenset()
+    failed_probes: frozenset[ProbeKey] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

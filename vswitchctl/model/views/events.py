@@ -51,6 +51,8 @@ class EventKind(StrEnum):
     LOOP_ENDED = "loop.ended"
     BPDU_SEEN = "bpdu.seen"
     NAT_EXHAUSTED = "nat.exhausted"
+    TARGET_FAILED = "target.failed"
+    TARGET_RECOVERED = "target.recovered"
     MIGRATION_PREPARE = "migration.prepare"
     MIGRATION_SWITCH = "migration.switch"
     MIGRATION_ACTIVATE = "migration.activate"

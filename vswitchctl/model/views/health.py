@@ -47,6 +47,7 @@ PartKind = Literal[
     "gateway",
     "next-hop",
     "nat",
+    "forward-target",
     "dhcp",
     "address-range",
     "vm-interface",
@@ -84,7 +85,15 @@ class Blockage(View):
     )
     nat_router: str = Field(
         "",
-        description="The name of a router. New connections fail if they use the source NAT of this router.",
+        description=(
+            "The name of a router. New connections fail if they use the source NAT of this router. If "
+            "`forward` is set, the fault affects that port forward instead of source NAT."
+        ),
+    )
+    forward: int = Field(0, description="The position of a port forward in the router, starting at 1.")
+    target: str = Field(
+        "",
+        description="The IP address of the failed target, with ':PORT' if the port is translated.",
     )
 
 

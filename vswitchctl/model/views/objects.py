@@ -9,6 +9,7 @@ from pydantic import Field
 from vswitchctl.model.topology import PortGroup
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.entities import DeclaredView
+from vswitchctl.model.views.health import FAULTS, Health
 
 
 class NodeView(DeclaredView):
@@ -147,13 +148,22 @@ class NatView(RouterEntry):
         description="The interface that currently receives the traffic of the floating IP or port forward.",
     )
     inside: str = Field("", description="The target's IP address, with ':PORT' if the port is translated.")
-    state: Literal["active", "waiting"] = Field(
+    state: Literal["active", "waiting", "failed"] = Field(
         "active",
         description=(
             "The state of the NAT entry. The state is `waiting` while the target matches no VM with an "
-            "IPv4 address."
+            "IPv4 address, and `failed` while the target fails its health check."
         ),
     )
+    check: str = Field("", description="The health check of a port forward: `tcp`, an HTTP path, or empty.")
+    health: Health | None = Field(
+        None, description="The result of the target's health check. Null if no health check applies."
+    )
+    reason: str = Field("", description="The reason why the target's health is not `ok`.")
+
+    @property
+    def is_fault(self) -> bool:
+        return self.health in FAULTS
 
 
 class SubnetView(View):

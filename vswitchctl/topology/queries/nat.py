@@ -7,7 +7,7 @@ that network, even if their internal subnets overlap.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
@@ -24,6 +24,11 @@ class Target(NamedTuple):
     end: str
     address: int
     port: int = 0
+
+    @property
+    def inside(self) -> str:
+        """Return the IP address as text, followed by ':PORT' if the port is translated."""
+        return f"{IPv4Address(self.address)}{f':{self.port}' if self.port else ''}"
 
 
 def group_routers_by_outside_network(topology: Topology) -> Mapping[str, tuple[str, ...]]:
@@ -80,10 +85,16 @@ def outer_owner(topology: Topology, address: str) -> str | None:
     return None
 
 
-def find_nat_target(topology: Topology, address: str, protocol: str, port: int) -> Target | None:
+def find_nat_target(
+    topology: Topology,
+    address: str,
+    protocol: str,
+    port: int,
+    choose: Callable[[Sequence[Target]], Target] = lambda targets: targets[0],
+) -> Target | None:
     """Return the interface to which NAT forwards packets for an outside address and port, or None.
 
-    If a port forward has several targets, return the first target.
+    If a port forward has several targets, the function `choose` selects the target.
     """
     router = topology.routers.get(outer_owner(topology, address) or "")
     if router is None:
@@ -95,7 +106,8 @@ def find_nat_target(topology: Topology, address: str, protocol: str, port: int) 
         first, last = forward.ports
         matches = forward.protocol == protocol and first <= port <= last
         if matches and forward_address(router, forward) == number:
-            return next(filter(None, (target(topology, router, text) for text in forward.to)), None)
+            targets = list(filter(None, (target(topology, router, text) for text in forward.to)))
+            return choose(targets) if len(targets) > 1 else next(iter(targets), None)
     return None
 
 

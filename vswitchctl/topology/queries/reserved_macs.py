@@ -14,6 +14,7 @@ from ipaddress import ip_network
 from typing import NamedTuple
 
 from vswitchctl.model.document import derived_macs
+from vswitchctl.model.document.nat import MAX_PROBING_BRIDGES
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import RoutedSubnets, uplinks_of
 
@@ -99,6 +100,11 @@ class ReservedMacs:
                 yield topology.next_hop_mac(network, hop.address), hop.description
             if topology.routers[hop.router].outside == network:
                 yield topology.nat_hop_mac(hop.router, hop.address), f"NAT towards {hop.description}"
+        routers = (router for router in topology.routers.values() if network in router.networks)
+        if any(forward.check for router in routers for forward in router.forwards):
+            prefix = derived_macs.health_check_mac(topology.name, network)[:-2]
+            for number in range(MAX_PROBING_BRIDGES):
+                yield f"{prefix}{number:02x}", f"the health checks in network '{network}'"
         if uplinks:
             use = f"loop detection probes on the uplinks of network '{network}'"
             yield derived_macs.probe_target_mac(topology.name), use

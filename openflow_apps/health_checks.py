@@ -1,0 +1,255 @@
+"""The flows that carry health checks between a router's probe namespace and the targets of port forwards.
+
+A probe has the gateway's IP address as its source. Its source MAC address and its source port both contain
+the number of the probing bridge, so the target's bridge can return the reply without keeping any state.
+
+Probes and replies bypass conntrack and ACLs. To prevent misuse, they use a separate table that never floods,
+and that delivers a probe only to the checked port of a target.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from ipaddress import IPv4Address
+from typing import NamedTuple
+
+from vswitchctl.model.document.nat import MAX_PROBING_BRIDGES
+from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import Switch
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.actions import in_port, load, move, output, set_field
+from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import Match, flow
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
+from vswitchctl.pipeline.stages import Stage
+from vswitchctl.pipeline.tables import CLASSIFY, CT_FROM, OUTPUT, QOS_TO, Table
+
+NAMESPACE_ADDRESS, NAMESPACE_GATEWAY = IPv4Address("169.254.0.2"), IPv4Address("169.254.0.1")
+"""The addresses on the link to a probe namespace. Routers drop link-local addresses, so no target has one."""
+
+NAMESPACE_MAC, _NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0002, 0x0E78_0000_0001
+
+NAMESPACE, FROM_NAMESPACE, REPLY, RELAYED, FORGED = 150, 140, 130, 120, 110
+"""The flow priorities in table check_from.
+
+- `NAMESPACE` is for the probes and the ARP requests of a probe namespace.
+- `FROM_NAMESPACE` drops all other packets of a probe namespace.
+- `REPLY` is for the packets with which a target replies to a probe.
+- `RELAYED` is for probes and replies that come from another bridge.
+- `FORGED` drops all other frames with the MAC address of a probing bridge.
+"""
+
+KNOWN = 100
+
+_FIRST_PORT = 0x8000
+_PORTS_PER_BRIDGE = _FIRST_PORT // MAX_PROBING_BRIDGES
+_ANY_PROBE_PORT = (_FIRST_PORT, _FIRST_PORT)
+_MAC_MASK = (1 << 48) - MAX_PROBING_BRIDGES
+_NUMBER_BITS = MAX_PROBING_BRIDGES.bit_length() - 1
+_NUMBER_IN_PORT = Bits(f.TCP_DST, _PORTS_PER_BRIDGE.bit_length() - 1, _NUMBER_BITS, "tcp_dst")
+_NUMBER_IN_MAC = Bits(f.ETH_DST, 0, _NUMBER_BITS, "dl_dst")
+
+_TCP: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IP_PROTO: f.PROTO_TCP}
+_MATCHES = frozenset(
+    {
+        "in_port",
+        "network",
+        "dl_src",
+        "dl_dst",
+        "dl_type",
+        "nw_proto",
+        "nw_src",
+        "nw_dst",
+        "tcp_src",
+        "tcp_dst",
+    }
+)
+
+CHECK_FROM = Table(
+    33,
+    "check_from",
+    matches=_MATCHES,
+    sets=frozenset({"network", "dl_src", "dl_dst", "nw_src", "output"})
+    | {"arp_op", "arp_sha", "arp_spa", "arp_tha", "arp_tpa"},
+    next=frozenset({"check_to"}),
+    purpose="Recognises the health checks of port forwards and their replies, and drops forged checks.",
+    stage=Stage.OUTBOUND_ACL,
+)
+CHECK_TO = Table(
+    41,
+    "check_to",
+    matches=_MATCHES,
+    sets=frozenset({"out_port", "dl_dst", "nw_dst", "output"}),
+    next=frozenset({"qos_to", "output"}),
+    purpose="Forwards each health check to its target, and each reply to the bridge that sent the check.",
+)
+
+
+class ProbedNetwork(NamedTuple):
+    """A network with checked targets. Probing bridge number N has the MAC address `first_mac + N`."""
+
+    owner: Owner
+    tag: int
+    first_mac: int
+
+
+class ProbePort(NamedTuple):
+    """The port of a probe namespace. `number` identifies the bridge among the router's probing bridges."""
+
+    owner: Owner
+    ofport: int
+    number: int
+
+
+class ProbedTarget(NamedTuple):
+    """A checked TCP port, as seen from one bridge.
+
+    - `ofport` leads towards the target. It is None if the target is not connected.
+    - `edge_ofport` leads to the target without crossing another Open vSwitch bridge. It differs from
+      `ofport` while the target migrates to or from this bridge.
+    - `prober` is None unless this bridge can send probes.
+    """
+
+    network: ProbedNetwork
+    mac: int
+    address: int
+    port: int
+    gateway: int
+    ofport: int | None
+    edge_ofport: int | None
+    prober: ProbePort | None
+
+
+class ProbeLinks(NamedTuple):
+    """The ports through which a bridge exchanges the probes of one network with other bridges.
+
+    `returns` contains a pair for each other probing bridge: its number and the port that leads to it.
+    """
+
+    network: ProbedNetwork
+    ofports: tuple[int, ...]
+    returns: tuple[tuple[int, int], ...]
+
+
+class BridgeProbes(NamedTuple):
+    """All data from which the health check flows of one bridge are generated."""
+
+    ports: tuple[ProbePort, ...] = ()
+    links: tuple[ProbeLinks, ...] = ()
+    targets: tuple[ProbedTarget, ...] = ()
+
+
+def source_ports(number: int) -> range:
+    """Return the TCP source ports of the probing bridge with this number."""
+    first = _FIRST_PORT + number * _PORTS_PER_BRIDGE
+    return range(first, first + _PORTS_PER_BRIDGE)
+
+
+def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
+    mark = cookie(port.owner)
+    arp_reply = [
+        set_field(f.ETH_SRC, _NAMESPACE_GATEWAY_MAC),
+        set_field(f.ETH_DST, NAMESPACE_MAC),
+        set_field(f.ARP_OP, f.ARP_REPLY),
+        set_field(f.ARP_SHA, _NAMESPACE_GATEWAY_MAC),
+        set_field(f.ARP_SPA, int(NAMESPACE_GATEWAY)),
+        set_field(f.ARP_THA, NAMESPACE_MAC),
+        set_field(f.ARP_TPA, int(NAMESPACE_ADDRESS)),
+        in_port(),
+    ]
+    # The compiler redirects this jump to table check_from, which starts the stage of table ct_from.
+    yield flow(CLASSIFY, KNOWN, {f.IN_PORT: port.ofport}, goto=CT_FROM, cookie=mark)
+    arp: Match = {f.IN_PORT: port.ofport, f.ETH_TYPE: f.ETH_TYPE_ARP}
+    yield flow(CHECK_FROM, NAMESPACE, arp, arp_reply, cookie=mark)
+    yield flow(CHECK_FROM, FROM_NAMESPACE, {f.IN_PORT: port.ofport}, cookie=mark)
+
+
+def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
+    network, mark = links.network, cookie(links.network.owner)
+    # Each field has its own priority, because OpenFlow does not define the order of overlapping flows.
+    for offset, field in enumerate((f.ETH_SRC, f.ETH_DST)):
+        match: Match = {NETWORK: network.tag, field: (network.first_mac, _MAC_MASK)}
+        yield flow(CHECK_FROM, FORGED + offset, match, cookie=mark)
+        for ofport in links.ofports:
+            yield flow(CHECK_FROM, RELAYED + offset, {**match, f.IN_PORT: ofport}, goto=CHECK_TO, cookie=mark)
+    for number, ofport in links.returns:
+        match = {NETWORK: network.tag, f.ETH_DST: network.first_mac + number, **_TCP}
+        yield flow(CHECK_TO, KNOWN, match, [load(OUT_PORT, ofport)], OUTPUT, cookie=mark)
+
+
+def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
+    network, mark = target.network, cookie(target.network.owner)
+    to_target: Match = {**_TCP, f.IPV4_DST: target.address, f.TCP_DST: target.port}
+    probe: Match = {
+        **to_target,
+        NETWORK: network.tag,
+        f.ETH_DST: target.mac,
+        f.IPV4_SRC: target.gateway,
+        f.TCP_SRC: _ANY_PROBE_PORT,
+    }
+    reply: Match = {
+        **_TCP,
+        NETWORK: network.tag,
+        f.IPV4_SRC: target.address,
+        f.TCP_SRC: target.port,
+        f.IPV4_DST: target.gateway,
+        f.TCP_DST: _ANY_PROBE_PORT,
+    }
+    if target.ofport is not None:
+        yield flow(CHECK_TO, KNOWN, probe, [load(OUT_PORT, target.ofport)], QOS_TO, cookie=mark)
+    if target.edge_ofport is not None:
+        actions = [set_field(f.ETH_DST, network.first_mac), move(_NUMBER_IN_PORT, _NUMBER_IN_MAC)]
+        yield flow(
+            CHECK_FROM, REPLY, {**reply, f.IN_PORT: target.edge_ofport}, actions, CHECK_TO, cookie=mark
+        )
+        if target.ofport is not None and target.ofport != target.edge_ofport:
+            relayed: Match = {**probe, f.IN_PORT: target.ofport}
+            yield flow(
+                CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=mark
+            )
+    if (prober := target.prober) is not None:
+        mac = network.first_mac + prober.number
+        actions = [
+            load(NETWORK, network.tag),
+            set_field(f.ETH_SRC, mac),
+            set_field(f.ETH_DST, target.mac),
+            set_field(f.IPV4_SRC, target.gateway),
+        ]
+        yield flow(
+            CHECK_FROM, NAMESPACE, {**to_target, f.IN_PORT: prober.ofport}, actions, CHECK_TO, cookie=mark
+        )
+        actions = [
+            set_field(f.ETH_DST, NAMESPACE_MAC),
+            set_field(f.IPV4_DST, int(NAMESPACE_ADDRESS)),
+            output(prober.ofport),
+        ]
+        yield flow(CHECK_TO, KNOWN, {**reply, f.ETH_DST: mac}, actions, cookie=mark)
+
+
+@dataclass(frozen=True)
+class HealthChecks:
+    """The app for the health checks of port forwards. It has no flows in a topology without `check`."""
+
+    name: str = "health-checks"
+    tables: tuple[Table, ...] = (CHECK_FROM, CHECK_TO)
+    reads: tuple[str, ...] = ("features",)
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Yield the flows of one bridge."""
+        return (entry for part in self.parts(switch) for entry in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part]:
+        """Yield a group of flows for each probe namespace, each network and each target."""
+        probes: BridgeProbes = switch.features.get("health_checks", BridgeProbes())
+        for port in probes.ports:
+            yield Part(port.owner, (port,), _namespace_flows)
+        for links in probes.links:
+            yield Part(links.network.tag, (links,), _link_flows)
+        for target in probes.targets:
+            yield Part((target.network.tag, target.address, target.port), (target,), _target_flows)
+
+
+APP = HealthChecks()

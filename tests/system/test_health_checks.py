@@ -1,0 +1,164 @@
+"""Let the targets of port forwards fail, and see with real connections which targets are used."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.installed.sockets import connect, listen, open_socket
+from tests.support.scenarios.health_checks import (
+    ADDRESS,
+    CLIENT,
+    FAULTS,
+    HTTP_CHECKED,
+    NAMESPACES,
+    TARGETS,
+    TCP_CHECKED,
+    TOPOLOGY,
+    WebServer,
+    balanced,
+    check_failure_and_return,
+    repair_all,
+    replying_targets,
+    wait_for_targets,
+)
+from tests.support.traffic.frames import packet_socket
+from vswitchctl.time_scale import scaled
+
+Servers = dict[str, WebServer]
+
+SPY = "{kind: namespace, tenant: shop, interfaces: {eth0: {network: web, ip: 10.1.0.9/24, port_security: false}}}"
+TEXT = TOPOLOGY.replace("links:\n", f'  spy: {SPY}\nlinks:\n  - {{ends: ["spy:eth0", br-web]}}\n')
+TRACE = ("trace", "wan-out", ADDRESS, "--tcp", "80", "--packet", "tcp,nw_src=198.51.100.1,tcp_src=40000")
+"""The source port selects the first bucket, which belongs to web1."""
+
+
+@pytest.fixture(scope="module")
+def running_servers(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+    with balanced(shared, tmp_path_factory.mktemp("checks") / "balanced.yaml", TEXT) as servers:
+        yield servers
+
+
+@pytest.fixture
+def servers(shared: Stack, running_servers: Servers) -> Servers:
+    repair_all(shared, running_servers)
+    return running_servers
+
+
+def wait_until_reported(stack: Stack, names: set[str] | frozenset[str]) -> None:
+    until(
+        lambda: {row["target"] for row in stack.get("/nat") if row["state"] == "failed"} == names,
+        f"the failed targets are {names}",
+    )
+
+
+def wait_for_probes(server: WebServer, count: int) -> None:
+    total = len(server.probe_sources) + count
+    until(lambda: len(server.probe_sources) >= total, f"the server receives {count} probes")
+
+
+@pytest.mark.default
+def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
+    check_failure_and_return(servers)
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_failed_target_is_unused_within_five_seconds(servers: Servers, fault: str) -> None:
+    inject, port = FAULTS[fault]
+    wait_for_probes(servers["web1"], 1)  # The detection takes longest if a probe has just passed.
+    inject(servers["web1"])
+    started_at = time.monotonic()
+    wait_for_targets(CLIENT, port, {"web2", "web3"}, timeout=0.1)
+    duration = time.monotonic() - started_at
+    print(f"{fault}: {duration:.1f} s")
+    assert duration < scaled(5)
+
+
+def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) -> None:
+    assert shared.json(*TRACE)["to"] == "web1:eth0"
+    assert not shared.json("verify", "balanced")["blocked"]
+    servers["web1"].status = 500
+    wait_until_reported(shared, {"web1"})
+    assert replying_targets(CLIENT, HTTP_CHECKED) == {"web2", "web3"}
+    assert replying_targets(CLIENT, TCP_CHECKED) == TARGETS
+
+    (problem,) = shared.json("status", code=1)["problems"]
+    assert problem["reason"].startswith("target web1 of port forward 198.51.100.10:80 fails its health check")
+    assert problem["reason"].endswith("HTTP status 500; the target gets no new connections")
+    assert problem["reason"] in " ".join(shared.cli("nat", "list").split())
+    trace = shared.json(*TRACE)
+    assert (trace["delivered"], trace["to"]) == (True, "web3:eth0")
+    assert any("the health check fails for 10.1.0.11" in stage["text"] for stage in trace["forth"]["stages"])
+    verified = shared.json("verify", "balanced", code=1)
+    assert [blocked["pairs"] for blocked in verified["blocked"]] == [[["outside", "web1:eth0"]]]
+    assert not verified["differences"]
+    for c in (
+        ("status",),
+        ("nat", "list"),
+        TRACE,
+        ("verify", "balanced"),
+        ("show", "ports"),
+        ("doctor",),
+        ("flows", "br-edge", "--table", "check_from"),
+        ("events", "--help"),
+    ):
+        print(shared.call(*c).stdout)  # TEMP
+
+
+def test_all_targets_are_used_if_all_have_failed(shared: Stack, servers: Servers) -> None:
+    for server in servers.values():
+        server.status = 503
+    wait_until_reported(shared, TARGETS)
+    assert replying_targets(CLIENT, HTTP_CHECKED) == TARGETS
+    problems = shared.json("status", code=1)["problems"]
+    assert [problem["reason"].endswith("still uses all targets") for problem in problems] == [True] * 3
+    assert "HTTP status 503" in shared.json(*TRACE, code=2)["sentence"]
+    servers["web2"].repair()
+    wait_for_targets(CLIENT, HTTP_CHECKED, {"web2"})
+
+
+def test_a_failed_target_stays_unused_while_the_daemon_restarts(shared: Stack, servers: Servers) -> None:
+    servers["web1"].status = 500
+    wait_until_reported(shared, {"web1"})
+    until((shared.state_dir / "failed-targets.json").exists, "the failure is saved")
+    shared.kill_daemon()
+    assert replying_targets(CLIENT, HTTP_CHECKED) == {"web2", "web3"}
+    total = len(servers["web1"].probe_sources) + 2
+    shared.cli("up")
+
+    def has_probed_again() -> bool:
+        assert replying_targets(CLIENT, HTTP_CHECKED) == {"web2", "web3"}
+        return len(servers["web1"].probe_sources) >= total
+
+    until(has_probed_again, "the new daemon has probed the target")
+    servers["web1"].repair()
+    wait_for_targets(CLIENT, HTTP_CHECKED, TARGETS)
+    until(lambda: not (shared.state_dir / "failed-targets.json").exists(), "the saved failure is deleted")
+
+
+def test_an_endpoint_cannot_bypass_an_acl_with_a_copy_of_a_probe(servers: Servers) -> None:
+    with packet_socket("web1", "eth0") as received:
+        frames = iter(lambda: received.recv(2000), b"")
+        probes = (frame for frame in frames if frame[26:30] == socket.inet_aton("10.1.0.1"))
+        marked = next(probe for probe in probes if b"GET /healthz" in probe).replace(b"healthz", b"forgery")
+        for name in ("spy", "web3"):
+            with packet_socket(name, "eth0") as sender:
+                sender.send(marked)
+        requests = (probe for probe in probes if b"GET /" in probe)
+        assert all(b"GET /healthz" in next(requests) for _ in range(2))
+
+
+def test_the_probe_namespace_is_connected_only_to_the_checked_ports(servers: Servers) -> None:
+    (namespace,) = NAMESPACES.glob("check*")
+    assert not run("ip", "netns", "exec", namespace.name, "ss", "-Hltu")
+    with listen(NAMESPACES / "web3", "", 22), pytest.raises(TimeoutError):
+        connect(namespace, "10.1.0.13", 22, timeout=0.5)
+    with listen(namespace, "", 32800), open_socket(NAMESPACES / "web3") as connection:
+        connection.settimeout(0.5)
+        with pytest.raises(TimeoutError):
+            connection.connect(("10.1.0.1", 32800))
