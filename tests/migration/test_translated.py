@@ -17,10 +17,12 @@ from tests.support.migration.guests import OTHER, GuestLab
 from tests.support.migration.physical_lan import over_the_lan
 from tests.support.migration.traffic import console
 from tests.support.paths import ROOT
+from tests.support.scenarios.health_checks import wait_for_targets
 
 pytestmark = pytest.mark.usefixtures("at_home")
 
 OUTSIDE = "203.0.113.1"
+CHECKED_PORTS = (8081, 8082)
 OPEN = (
     f"""
 killall tail nc; ip route replace default via 10.1.0.1; until ping -c1 -W1 {OUTSIDE}; do usleep 100000; done
@@ -40,7 +42,7 @@ def translated(hosts: GuestLab, **keys: Any) -> str:
     document["networks"]["wan"] = {"tenant": "red", "subnets": ["198.51.100.0/24"], "gateway": "198.51.100.2"}
     document["nodes"]["rack"]["trunk"]["wan"] = 104
     document["acls"]["opens"].append(
-        {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [8080]}
+        {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [8080, *CHECKED_PORTS]}
     )
     way = {"to": "default", "via": "198.51.100.1"}
     document["routers"] = {
@@ -66,7 +68,8 @@ def test_they_go_on_from_both_sides(hosts: GuestLab, tmp_path: Path) -> None:
     site = Site(hosts)
     site.start()
     site.machine("world", 104, "198.51.100.1/24", f"{OUTSIDE}/32")
-    shared = {"nat": "198.51.100.10", "forwards": [{"port": 8080, "to": "db"}]}
+    checked = {"port": 80, "to": [f"db:{port}" for port in CHECKED_PORTS], "check": "/"}
+    shared = {"nat": "198.51.100.10", "forwards": [{"port": 8080, "to": "db"}, checked]}
     ways: dict[str, dict[str, Any]] = {
         "198.51.100.11": {"floating": {"198.51.100.11": "db"}},
         "198.51.100.10": shared,
@@ -80,12 +83,25 @@ def test_they_go_on_from_both_sides(hosts: GuestLab, tmp_path: Path) -> None:
                 with console(hosts, "db") as guest:
                     guest.run(OPEN)
                 heard(hosts)
-                for _ in range(2):
+                for port in CHECKED_PORTS:
                     source = hosts.where("db")
                     hosts.migrate("db", source, OTHER[source])
                     heard(hosts)
+                    if keys is shared:
+                        check_that_probes_follow_the_vm(hosts, port)
     finally:
         hosts.run("hv3", "vswitchctl", "apply", str(hosts.file), "--yes")
+
+
+def check_that_probes_follow_the_vm(hosts: GuestLab, port: int) -> None:
+    """Open one of the VM's checked ports. Only a probe that passes can move all connections to that port."""
+    with console(hosts, "db") as guest:
+        guest.run(f"mkdir -p /tmp/{port}; echo {port} >/tmp/{port}/index.html")
+        guest.run(f"httpd -f -p {port} -h /tmp/{port} & echo $! >/tmp/httpd.pid")
+        try:
+            wait_for_targets(Site(hosts).namespace("world"), 80, {str(port)}, timeout=10)
+        finally:
+            guest.run("kill $(cat /tmp/httpd.pid); wait $(cat /tmp/httpd.pid)")
 
 
 def heard(hosts: GuestLab) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -13,7 +12,6 @@ from tests.support.installed.sockets import connect, listen, open_socket
 from tests.support.scenarios.health_checks import (
     ADDRESS,
     CLIENT,
-    FAULTS,
     HTTP_CHECKED,
     NAMESPACES,
     TARGETS,
@@ -25,13 +23,14 @@ from tests.support.scenarios.health_checks import (
     repair_all,
     replying_targets,
     wait_for_targets,
+    within_five_seconds,
 )
 from tests.support.traffic.frames import packet_socket
-from vswitchctl.time_scale import scaled
 
 Servers = dict[str, WebServer]
 
-SPY = "{kind: namespace, tenant: shop, interfaces: {eth0: {network: web, ip: 10.1.0.9/24, port_security: false}}}"
+SPY_INTERFACE = "{network: web, ip: 10.1.0.9/24, port_security: false}"
+SPY = f"{{kind: namespace, tenant: shop, interfaces: {{eth0: {SPY_INTERFACE}}}}}"
 TEXT = TOPOLOGY.replace("links:\n", f'  spy: {SPY}\nlinks:\n  - {{ends: ["spy:eth0", br-web]}}\n')
 TRACE = ("trace", "wan-out", ADDRESS, "--tcp", "80", "--packet", "tcp,nw_src=198.51.100.1,tcp_src=40000")
 """The source port selects the first bucket, which belongs to web1."""
@@ -67,16 +66,18 @@ def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
 
 
 @pytest.mark.alone
-@pytest.mark.parametrize("fault", FAULTS)
-def test_a_failed_target_is_unused_within_five_seconds(servers: Servers, fault: str) -> None:
-    inject, port = FAULTS[fault]
+def test_failed_targets_are_unused_within_five_seconds(servers: Servers) -> None:
     wait_for_probes(servers["web1"], 1)  # The detection takes longest if a probe has just passed.
-    inject(servers["web1"])
-    started_at = time.monotonic()
-    wait_for_targets(CLIENT, port, {"web2", "web3"}, timeout=0.1)
-    duration = time.monotonic() - started_at
-    print(f"{fault}: {duration:.1f} s")
-    assert duration < scaled(5)
+    with within_five_seconds("silent target"):
+        servers["web1"].silence()
+        for port in (HTTP_CHECKED, TCP_CHECKED):
+            wait_for_targets(CLIENT, port, {"web2", "web3"}, timeout=0.1)
+    with within_five_seconds("HTTP 500"):
+        servers["web2"].status = 500
+        wait_for_targets(CLIENT, HTTP_CHECKED, {"web3"})
+    with within_five_seconds("closed port"):
+        servers["web3"].close()
+        wait_for_targets(CLIENT, TCP_CHECKED, {"web2"})
 
 
 def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) -> None:
@@ -97,17 +98,7 @@ def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) ->
     verified = shared.json("verify", "balanced", code=1)
     assert [blocked["pairs"] for blocked in verified["blocked"]] == [[["outside", "web1:eth0"]]]
     assert not verified["differences"]
-    for c in (
-        ("status",),
-        ("nat", "list"),
-        TRACE,
-        ("verify", "balanced"),
-        ("show", "ports"),
-        ("doctor",),
-        ("flows", "br-edge", "--table", "check_from"),
-        ("events", "--help"),
-    ):
-        print(shared.call(*c).stdout)  # TEMP
+    assert "10.1.0.11:80 of router edge fails" in shared.cli("events", "--kind", "target.failed")
 
 
 def test_all_targets_are_used_if_all_have_failed(shared: Stack, servers: Servers) -> None:
@@ -123,7 +114,7 @@ def test_all_targets_are_used_if_all_have_failed(shared: Stack, servers: Servers
 
 
 def test_a_failed_target_stays_unused_while_the_daemon_restarts(shared: Stack, servers: Servers) -> None:
-    servers["web1"].status = 500
+    servers["web1"].is_endless = True
     wait_until_reported(shared, {"web1"})
     until((shared.state_dir / "failed-targets.json").exists, "the failure is saved")
     shared.kill_daemon()

@@ -14,10 +14,12 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from vswitchctl.lab.lab import LABS, UNDERLAY
+from vswitchctl.lab.machine import Machine
 
 SWITCH = "switch0"
 _FIRST, _LAST = "02:00:00:00:ff:01", "02:00:00:00:ff:02"
@@ -73,6 +75,10 @@ class Site:
             f"ovs-vsctl --db=unix:{_RUN}/db.sock add-port outside {name} tag={vlan}",
         ]
         self.run("sh", "-ec", "\n".join(commands))
+
+    def namespace(self, machine: str) -> Path:
+        """Return the file of a machine's network namespace."""
+        return Machine(Path(self._directory)).path(f"/run/netns/{machine}")
 
     def pings(self, machine: str, address: str) -> bool:
         return "1 received" in self.run(

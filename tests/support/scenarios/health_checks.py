@@ -5,7 +5,8 @@ from __future__ import annotations
 import itertools
 import socket
 import threading
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -121,15 +122,6 @@ class WebServer:
                     data = connection.recv(1000)
 
 
-FAULTS: dict[str, tuple[Callable[[WebServer], None], int]] = {
-    "closed port": (WebServer.close, TCP_CHECKED),
-    "silent target": (WebServer.silence, TCP_CHECKED),
-    "HTTP 500": (lambda server: setattr(server, "status", 500), HTTP_CHECKED),
-    "endless header": (lambda server: setattr(server, "is_endless", True), HTTP_CHECKED),
-}
-"""The function that causes each fault, and the outside port whose check must detect the fault."""
-
-
 @contextmanager
 def _client_sockets(client: Path) -> Iterator[list[socket.socket]]:
     """Yield one socket for each bucket of a port forward. Bits 1 to 4 of the port select the bucket."""
@@ -162,6 +154,15 @@ def replying_targets(client: Path, port: int, timeout: float = scaled(30)) -> se
 def wait_for_targets(client: Path, port: int, names: frozenset[str] | set[str], timeout: float = 1) -> None:
     """Wait until all new connections succeed, and reach exactly the named servers."""
     until(lambda: replying_targets(client, port, scaled(timeout)) == names, f"port {port} leads to {names}")
+
+
+@contextmanager
+def within_five_seconds(fault: str) -> Iterator[None]:
+    started_at = time.monotonic()
+    yield
+    duration = time.monotonic() - started_at
+    print(f"{fault}: {duration:.1f} s")
+    assert duration < scaled(5), fault
 
 
 @contextmanager

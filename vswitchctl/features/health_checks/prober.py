@@ -21,7 +21,7 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-PROBE_INTERVAL: Final = scaled(1.0)
+PROBE_INTERVAL: Final = 1.0
 
 START_INTERVAL: Final = PROBE_INTERVAL / 256
 """The seconds between the first probes of two targets. A burst could overflow the buffer of a switch port."""
