@@ -42,6 +42,7 @@ from vswitchctl.api.routes import (
     topologies,
     topology_text,
     trace,
+    traffic,
     verify,
     vms,
 )
@@ -53,6 +54,7 @@ from vswitchctl.pki.tokens import TokenService
 
 ROUTE_MODULES = (
     map,
+    traffic,
     verify,
     topology_text,
     nodes,
@@ -78,7 +80,7 @@ ROUTE_MODULES = (
 )
 """The route modules, in the order in which the OpenAPI document lists them.
 
-`verify` must come before `topologies`, because a route of `topologies` also matches the verify path.
+`traffic` and `verify` must come before `topologies`, because a route of `topologies` matches their paths.
 """
 
 ROUTES: tuple[BaseRoute, ...] = tuple(

@@ -11,6 +11,7 @@ from typing import Any, Final
 from pydantic import BaseModel
 
 from vswitchctl.api.object_examples import OBJECT_EXAMPLES
+from vswitchctl.api.traffic_examples import TRAFFIC_EXAMPLES
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.model.document.acl import Rule
@@ -337,6 +338,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     StatusView(healthy=False, problems=tuple(group_faults([NO_CARRIER])), topologies=1, topologies_in_sync=1),
     EVENT,
     HostEventView(host="hv1", **dict(EVENT)),
+    *TRAFFIC_EXAMPLES,
     TopView(
         name="web1:eth0", topology=NAME, tenant="red", entity="links/br-web--web1:eth0", seconds=1.0,
         rx_packets=120, rx_bytes=9000, rx_packets_per_second=120.0, rx_bytes_per_second=9000.0,

@@ -29,6 +29,7 @@ from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.features.recovery.service import Recovery
+from vswitchctl.features.traffic.views import TrafficService
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.forwarding import RemoteMigrations
 from vswitchctl.migration.source_host import find_source_host
@@ -121,6 +122,7 @@ class Host:
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
+        self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)
         self.counters = CounterService(self.flows, loop)
         self.collector = Collector(
             self.counters, loop, store, running.running, acl_log.journal, instruments, self.health.views

@@ -22,6 +22,7 @@ from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound, UserError
+from vswitchctl.features.traffic.views import TrafficService
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.text_rows import EncryptedText
@@ -235,6 +236,7 @@ class MemoryService(DeclaredService):
             meters=lambda bridge=None: _on(bridge, self.meter_views),
             queues=lambda bridge=None: _on(bridge, self.queue_views),
         )
+        self.traffic = TrafficService(self.store.read, lambda _: self.connection_views, lambda: ((), 0))
         self.traces = Capability(trace=noted(self.traced, lambda asked: self._end(asked.source)))
         self.verification = Capability(verify=noted(self.verified, self._verify))
         self.vms = Capability(

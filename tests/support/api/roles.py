@@ -116,6 +116,8 @@ TABLE = {
     "GET /events:latest": Ask("/events:latest", V),
     "GET /events": Ask("/events?format=json", V),
     "GET /top": Ask("/top", V),
+    "GET /traffic": Ask("/traffic", V),
+    "GET /topologies/{name}:reachability": Ask("/topologies/none:reachability", V, 404),
     "GET /metrics": Ask("/metrics", V),
     "GET /tokens": Ask("/tokens", A),
     "POST /tokens": Ask("/tokens", A, 201, body={"role": "viewer"}),

@@ -87,6 +87,8 @@ OPERATIONS = {
     "get_status": "GET /status",
     "list_doctor": "GET /doctor",
     "list_top": "GET /top",
+    "list_traffic": "GET /traffic",
+    "get_reachability": "GET /topologies/{name}:reachability",
     "list_tokens": "GET /tokens",
     "create_token": "POST /tokens",
     "forget_host": "DELETE /hosts/{name}",

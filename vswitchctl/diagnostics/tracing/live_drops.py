@@ -93,6 +93,16 @@ class LiveService:
         self._read(names, selection, previous_dump)
         return self._poll(query, selection, previous_dump)
 
+    def recent(self) -> tuple[list[DroppedPacket], int]:
+        """Return the drops that are in the flow cache now, and the number of flows that were not traced.
+
+        An idle flow stays in the cache for up to 10 seconds (`max-idle` in ovs-vswitchd.conf.db(5)).
+        """
+        names = self._flows.names()
+        selection = LiveFilter(names, LiveQuery())
+        empty_dump = PreviousDump(self._ports(), {spec.datapath_type: {} for spec in names.bridges.values()})
+        return self._explain_drops(names, selection, empty_dump, self._read(names, selection, empty_dump))
+
     def _poll(
         self, query: LiveQuery, selection: LiveFilter, look: PreviousDump
     ) -> Iterator[tuple[DroppedPacket, ...]]:
@@ -102,8 +112,9 @@ class LiveService:
             # Polling is necessary, because the datapath does not announce counter changes.
             threading.Event().wait(min(POLL_INTERVAL, seconds_left))
             names = self._flows.names()
-            drops = self._explain_drops(names, selection, look, self._read(names, selection, look))[
-                :remaining
+            drops, left_out = self._explain_drops(names, selection, look, self._read(names, selection, look))
+            drops = [view.model_copy(update={"left_out": left_out}) for view in drops[:1]] + drops[
+                1:remaining
             ]
             yield tuple(drops)
             remaining = None if remaining is None else remaining - len(drops)
@@ -148,7 +159,7 @@ class LiveService:
 
     def _explain_drops(
         self, names: HostNames, selection: LiveFilter, look: PreviousDump, grown: list[DroppingFlow]
-    ) -> list[DroppedPacket]:
+    ) -> tuple[list[DroppedPacket], int]:
         judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
         left_out = traces = 0
@@ -161,7 +172,7 @@ class LiveService:
                 traces += 1
                 view = self._explain_drop(names, judge, selection, growth, sender)
                 shown += [view] if view is not None else []
-        return [view.model_copy(update={"left_out": left_out}) for view in shown[:1]] + shown[1:]
+        return shown, left_out
 
     def _explain_drop(
         self, names: HostNames, judge: Judge, selection: LiveFilter, growth: DroppingFlow, sender: Sender
@@ -194,11 +205,13 @@ class LiveService:
         last = walk.ends[0]
         decision = judge.judge(walk, Packet(fields), sender, "", Destination(frozenset(), anything=True))
         hop = judge.hop(walk.steps[last if decision.decided is None else decision.decided])
+        zone_owner = names.guarded(hop.bridge, walk.zone) if decision.verdict != "dropped" else None
         return DroppedPacket(
             time=datetime.now(UTC), packet=flow_text(fields), entered=sender.end,
             topology=sender.topology.name, tenant=sender.tenant, bridge=hop.bridge, table=hop.table,
             verdict=decision.verdict, sentence=decision.sentence, entity=hop.entity, rule=hop.rule,
             source=hop.source, packets=growth.total,
+            interface=zone_owner[0].entity.removeprefix("interfaces/") if zone_owner else "",
             packets_per_second=round(growth.packets / growth.seconds, 2),
         )  # fmt: skip
 

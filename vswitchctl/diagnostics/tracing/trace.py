@@ -35,6 +35,7 @@ from vswitchctl.diagnostics.tracing.packet import (
 from vswitchctl.diagnostics.tracing.path import Appctl, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.stages.hops import with_hops
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.stages.summary import build_stages
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
@@ -256,6 +257,7 @@ def _trace_direction(
     shown_steps = (
         walk.way_to(reached) if reached is not None else _find_deciding_branch(walk, decision.decided)
     )
+    stages = build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends)
     way = Way(
         packet=flow_text(packet.fields),
         bridge=source.bridge,
@@ -270,7 +272,7 @@ def _trace_direction(
         ),
         fault=None if decision.loss is None else fault_view(decision.loss.fault),
         unresolved=tuple(dict.fromkeys(walk.unresolved)),
-        stages=build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends),
+        stages=with_hops(stages, walk, shown_steps),
     )
     return way, walk
 

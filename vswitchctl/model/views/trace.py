@@ -183,6 +183,9 @@ class Stage(View):
     after: str = Field(
         "", description="The address after NAT. The address includes the port if NAT changes the port."
     )
+    hops: tuple[int, ...] = Field(
+        (), description="The flows of this stage, as zero-based indexes into the path's list `hops`."
+    )
 
 
 class Way(View):
@@ -334,6 +337,7 @@ class DroppedPacket(View):
         ),
     )
     bridge: str = Field(description="The bridge that dropped the packet.")
+    interface: str = Field("", description="The interface whose ACLs blocked the packet, if any.")
     table: str
     verdict: Verdict
     sentence: str

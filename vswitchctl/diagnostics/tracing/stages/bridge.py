@@ -27,9 +27,9 @@ def bridge_stages(context: Context, visit: Visit, sender: str) -> Iterator[Stage
     for definition, group in groupby(visit, lambda number: _definition_at(context, number)):
         numbers = list(group)
         stages = list(definition.describe(context, StageSteps(numbers, visit[-1], sender)))
-        yield from stages
         if context.dropping_step in numbers and not any(stage.stops for stage in stages):
-            yield context.drop_stage(definition.kind, context.dropping_step)
+            stages.append(context.drop_stage(definition.kind, context.dropping_step))
+        yield from (stage.model_copy(update={"hops": tuple(numbers)}) for stage in stages)
 
 
 def _definition_at(context: Context, number: int) -> StageDefinition:

@@ -1,0 +1,128 @@
+"""Find the interfaces and the ACL rule that belong to a tracked connection or to a dropped packet."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import cached_property
+from ipaddress import ip_interface
+from typing import Any, Final, Literal
+
+from vswitchctl.diagnostics.verification.view import line_of
+from vswitchctl.model.state.conntrack import FROM_PORT, IP_PROTOCOL_NUMBERS
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.connections import ConnectionView
+from vswitchctl.model.views.trace import DroppedPacket
+from vswitchctl.model.views.traffic import ObservedTraffic
+from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO
+from vswitchctl.topology.queries.acl_verdicts import Rulings, parse_ip_address
+from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.traffic_classes import ECHO, Traffic
+
+_DIRECTIONS: Final[dict[str, Literal["in", "out"]]] = {ACL_FROM.name: "out", ACL_TO.name: "in"}
+
+_IPV6_PROTOCOLS: Final = {"tcp6": "tcp", "udp6": "udp", "sctp6": "sctp", "icmp6": "icmpv6"}
+"""The names that conntrack uses for the IPv6 shorthands of ovs-fields(7)."""
+
+
+class Attribution:
+    """Describes traffic with the names of one topology."""
+
+    def __init__(self, stored: Stored) -> None:
+        self._stored = stored
+        self._topology = stored.topology
+        self._routers = router_of(stored.topology)
+
+    @cached_property
+    def _rulings(self) -> Rulings:
+        return Rulings(self._topology)
+
+    @cached_property
+    def _holders(self) -> dict[str, dict[str, str]]:
+        """Return the interfaces that have each IP address, as {address: {network: interface}}."""
+        holders = defaultdict[str, dict[str, str]](dict)
+        for end, interface in self._topology.endpoints().items():
+            for address in interface.ip:
+                holders[str(ip_interface(address).ip)][interface.network] = end
+        return holders
+
+    def _find_peer(self, end: str, address: str) -> str:
+        """Return the interface that `end` reaches at an address, or ''. Tenants can use the same address."""
+        interface, holders = self._topology.interface(end), self._holders.get(address, {})
+        if interface is None:
+            return ""
+        router = self._routers.get(interface.network)
+        routed = (
+            peer for network, peer in holders.items() if router and self._routers.get(network) == router
+        )
+        return holders.get(interface.network) or next(routed, "")
+
+    def of_connection(self, connection: ConnectionView) -> ObservedTraffic:
+        """Describe a conntrack entry."""
+        end, original = connection.interface, connection.original
+        inbound = connection.direction == "in" if connection.router else not connection.mark & FROM_PORT
+        peer_address = original.source if inbound else original.destination
+        peer = self._find_peer(end, peer_address)
+        decision: dict[str, Any] = {"verdict": "allowed"}
+        if connection.router:
+            decision["reason"] = f"translated by router {connection.router}"
+            decision["line"] = line_of(self._stored, f"routers/{connection.router}")
+        else:
+            decision |= {"interface": end, "direction": "in" if inbound else "out"}
+            decision |= self._find_rule(connection, peer_address, inbound)
+        return ObservedTraffic(
+            topology=connection.topology, tenant=connection.tenant,
+            source=peer if inbound else end, source_address=original.source,
+            to=end if inbound else peer, to_address=original.destination,
+            protocol=connection.protocol, port=original.destination_port, **decision,
+        )  # fmt: skip
+
+    def _find_rule(self, connection: ConnectionView, peer_address: str, inbound: bool) -> dict[str, Any]:
+        """Return the fields that name the rule of a connection. Conntrack does not store the rule."""
+        version, peer = parse_ip_address(peer_address)
+        name, original = connection.protocol, connection.original
+        protocol = int(name) if name.isdecimal() else IP_PROTOCOL_NUMBERS.get(name)
+        interface = self._topology.interface(connection.interface)
+        if interface is None or protocol is None or original.icmp_type not in (None, ECHO[version]):
+            return {"reason": "the rule is unknown"}
+        traffic = Traffic("", version, protocol, original.destination_port or 0)
+        peer_bits = self._rulings.bits(version, peer)
+        ruling = self._rulings.opens(interface.acls, traffic, inward=inbound, peer=peer_bits)
+        if not ruling.passes:
+            return {"reason": "the connection is older than the rules, or is related to another connection"}
+        if not ruling.rule:
+            return {"reason": f"the ACLs have no {'inbound' if inbound else 'outbound'} rules"}
+        line = line_of(self._stored, f"acls/{ruling.acl}", ruling.rule)
+        return {"acl": ruling.acl, "rule": ruling.rule, "line": line}
+
+    def of_drop(self, drop: DroppedPacket) -> ObservedTraffic:
+        """Describe a dropped packet. A header that the datapath has recorded only in part is omitted."""
+        fields = [field.partition("=") for field in drop.packet.split(",")]
+        headers = {name: value for name, _, value in fields if value and "/" not in value}
+        keyword = next((name for name, _, value in fields if not value), "")
+        protocol = _IPV6_PROTOCOLS.get(keyword, keyword)
+        source_address = headers.get("nw_src") or headers.get("ipv6_src") or headers.get("arp_spa", "")
+        to_address = headers.get("nw_dst") or headers.get("ipv6_dst") or headers.get("arp_tpa", "")
+        port = headers.get(f"{protocol}_dst") or headers.get("tp_dst")
+        direction = _DIRECTIONS.get(drop.table)
+        source = drop.entered if self._topology.interface(drop.entered) else ""
+        source = drop.interface if direction == "out" else source
+        to = drop.interface if direction == "in" else self._find_peer(source, to_address)
+        node = self._topology.nodes.get((source or to).partition(":")[0])
+        return ObservedTraffic(
+            topology=drop.topology, tenant=getattr(node, "tenant", drop.tenant),
+            source=source or self._find_peer(to, source_address), source_address=source_address,
+            to=to, to_address=to_address, protocol=protocol, port=int(port, 0) if port else None,
+            verdict=drop.verdict if drop.verdict in ("blocked", "rejected") else "dropped",
+            interface=drop.interface if direction else "", direction=direction or "",
+            **self._explain_drop(drop),
+        )  # fmt: skip
+
+    def _explain_drop(self, drop: DroppedPacket) -> dict[str, Any]:
+        entity = drop.entity.partition("/")[2]
+        if entity.startswith("acls/") and drop.rule:
+            return {"acl": entity.removeprefix("acls/"), "rule": drop.rule, "line": drop.source}
+        interface = self._topology.interface(drop.interface) if drop.table in _DIRECTIONS else None
+        if interface is not None and interface.acls:
+            # No rule matched. The line of the ACL is the place to add a rule.
+            return {"reason": drop.sentence, "line": line_of(self._stored, f"acls/{interface.acls[0]}")}
+        return {"reason": drop.sentence, "line": drop.source}

@@ -1,0 +1,52 @@
+"""API views of the current traffic of a host, and of the traffic that a topology allows."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import Field
+
+from vswitchctl.model.views.common import OnHost, View
+from vswitchctl.model.views.verify import CellView, EndpointsView, TrafficView
+
+TrafficVerdict = Literal["allowed", "audited", "blocked", "rejected", "dropped"]
+
+
+class ObservedTraffic(View):
+    """The connections or dropped packets that share a source, a destination, a port and a verdict."""
+
+    topology: str
+    tenant: str = ""
+    source: str = Field("", description="The interface that sends the traffic. Empty if it is unknown.")
+    source_address: str = Field("", description="The source IP address. Empty if it is unknown.")
+    to: str = Field("", description="The interface that the traffic is sent to. Empty if it is unknown.")
+    to_address: str = Field("", description="The destination IP address. Empty if it is unknown.")
+    protocol: str = Field("", description="The protocol, such as 'tcp' or 'arp'. Empty if it is unknown.")
+    port: int | None = Field(None, description="The destination port, if the datapath has recorded it.")
+    verdict: TrafficVerdict = Field(
+        description="The verdict. `audited` means that the traffic passes only because of audit mode."
+    )
+    interface: str = Field("", description="The interface whose ACLs gave the verdict, if any.")
+    direction: Literal["in", "out", ""] = Field("", description="The direction at that interface.")
+    acl: str = Field("", description="The ACL of the deciding rule. Empty if no rule decides.")
+    rule: int = Field(0, description="The number of the deciding rule, or 0.")
+    line: str | None = Field(None, description="The 'file:line' of the deciding rule or object.")
+    reason: str = Field("", description="An explanation of the verdict, if no rule decides.")
+    count: int = Field(0, description="The number of tracked connections, or the number of dropped packets.")
+
+
+class HostTraffic(OnHost):
+    """The current traffic of one host."""
+
+    traffic: tuple[ObservedTraffic, ...] = ()
+    gaps: tuple[str, ...] = Field((), description="The reasons why the list `traffic` is incomplete.")
+
+
+class ReachabilityView(View):
+    """The traffic that a topology allows between groups of endpoints. The flows are not checked."""
+
+    topology: str
+    generation: int
+    traffic: tuple[TrafficView, ...]
+    groups: tuple[EndpointsView, ...]
+    cells: tuple[CellView, ...]
