@@ -63,7 +63,12 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             acls=tuple(dict.fromkeys(acl for interface in interfaces.values() for acl in interface.acls)),
             interfaces=ends,
             attachments=tuple(
-                MapInterface(end=end, network=interface.network, router=routers.get(interface.network, ""))
+                MapInterface(
+                    end=end,
+                    network=interface.network,
+                    router=routers.get(interface.network, ""),
+                    addresses=tuple(ip.partition("/")[0] for ip in interface.ip),
+                )
                 for end, interface in zip(ends, interfaces.values(), strict=True)
             ),
             status=status,

@@ -13,6 +13,7 @@ class MapInterface(View):
     end: str = Field(description="The name of the interface, such as 'web1:eth0'.")
     network: str
     router: str = Field("", description="The router of the network, if the network has one.")
+    addresses: tuple[str, ...] = Field((), description="The IP addresses, without their prefix lengths.")
 
 
 class MapNode(View):

@@ -1,1 +1,191 @@
-export const MapView = () => null;
+/** The view "Map": #map is the logical map, and #map/physical is the physical map. */
+
+import { useMemo, useState } from "preact/hooks";
+import { Empty, Loading, Notice, Tabs, View } from "../components";
+import { faults } from "../state/health";
+import { migrations, networks, routers } from "../state/inventory";
+import { href, navigate, route } from "../state/router";
+import { tenantColor, tenantNames } from "../state/tenants";
+import { Canvas } from "./canvas";
+import { nodeId } from "./faults";
+import { Inspector } from "./inspector";
+import { logicalScene } from "./logical";
+import { physicalScene } from "./physical";
+import { type Card, type Item, MAX_UNFOLDED_NODES, type Scene } from "./scene";
+import { isEndpoint, site } from "./site";
+
+function itemsOf(cards: Card[]): Item[] {
+  return cards.flatMap((card) => [card, ...card.chips]);
+}
+
+function findGroup(scene: Scene, id: string) {
+  return scene.groups.find((group) => [group, ...itemsOf(group.cards)].some((item) => item.id === id));
+}
+
+export function MapView() {
+  const { parts, query } = route.value;
+  const [selected, tenant] = [query.get("select") ?? "", query.get("tenant") ?? ""];
+  const selectedNode = site.value.nodes.get(selected.replace(/^node\//, ""));
+  const selectedDevice = selectedNode && !isEndpoint(selectedNode) ? selectedNode : undefined;
+  const isPhysical = parts[0] === "physical" || selected.startsWith("host/") || Boolean(selectedDevice);
+  const show = (changes: Record<string, string>) =>
+    navigate(href(isPhysical ? ["map", "physical"] : ["map"], { tenant, ...changes }), { replace: true });
+
+  const [folding, setFolding] = useState<{ all?: boolean; groups?: Record<string, boolean> }>({});
+  const nodeCount = [...site.value.nodes.values()].filter(
+    (node) => !tenant || node.tenant === tenant || (isPhysical && !node.tenant),
+  ).length;
+  const foldsAll = folding.all ?? nodeCount > MAX_UNFOLDED_NODES;
+  const [networkList, routerList] = isPhysical ? [] : [networks.data.value, routers.data.value];
+  const error = !isPhysical && (networks.error.value || routers.error.value);
+  const scene = useMemo(() => {
+    const isFolded = (id: string) =>
+      folding.groups?.[id] ?? (foldsAll && id !== `host/${selectedDevice?.host}`);
+    if (isPhysical) return physicalScene(site.value, { tenant, isFolded });
+    return (
+      networkList &&
+      routerList &&
+      logicalScene(site.value, networkList, routerList, faults.value, { tenant, isFolded })
+    );
+  }, [site.value, isPhysical, networkList, routerList, tenant, folding, selectedDevice?.host]);
+
+  const moving = useMemo(
+    () => (migrations.data.value ?? []).filter(({ outcome }) => outcome === "under-way"),
+    [migrations.data.value],
+  );
+  const marks = useMemo(() => {
+    const marks = new Map(
+      moving.flatMap(
+        (move) =>
+          [
+            [`node/${nodeId(move)}`, "migrating"],
+            [`host/${move.to_host}`, "receiving"],
+          ] as [string, string][],
+      ),
+    );
+    return marks.set(selected, `selected ${marks.get(selected) ?? ""}`);
+  }, [selected, JSON.stringify(moving)]);
+
+  const selectedGroup = scene && findGroup(scene, selected);
+  const item =
+    scene &&
+    [...itemsOf([...scene.shared, ...(selectedGroup?.cards ?? [])]), ...scene.groups].find(
+      ({ id }) => id === selected,
+    );
+  function toggle(id: string) {
+    const group = scene && findGroup(scene, id);
+    if (group) setFolding({ ...folding, groups: { ...folding.groups, [group.id]: !group.isFolded } });
+  }
+
+  const endpoint = selectedNode && !selectedDevice ? selected : "";
+  const tabs = [
+    { title: "Logical", href: href(["map"], { tenant, select: endpoint }), isCurrent: !isPhysical },
+    {
+      title: "Physical",
+      href: href(["map", "physical"], { tenant, select: endpoint }),
+      isCurrent: isPhysical,
+    },
+  ];
+  const actions = (
+    <>
+      <Tabs label="Maps" tabs={tabs} />
+      <button onClick={() => setFolding({ all: !foldsAll })}>
+        {foldsAll ? "Expand all" : "Collapse all"}
+      </button>
+    </>
+  );
+  return (
+    <View title="Map" actions={actions} fill>
+      {error && <Notice tone="bad">The networks and routers cannot be read: {error}</Notice>}
+      {!scene ? (
+        !error && <Loading />
+      ) : !scene.groups.length && !scene.shared.length ? (
+        <Empty>There are no {isPhysical ? "hosts" : "networks"} to show.</Empty>
+      ) : (
+        <Canvas
+          label={isPhysical ? "Physical map" : "Logical map"}
+          key={isPhysical}
+          fitKey={`${tenant} ${foldsAll}`}
+          scene={scene}
+          marks={marks}
+          selected={selected}
+          onSelect={(select) => show({ select })}
+          onToggle={toggle}
+        >
+          <div class="map-migrations" role="status">
+            {moving.map((move) => (
+              <p key={move.id}>
+                {move.domain} is migrating from {move.from_host} to {move.to_host}.
+              </p>
+            ))}
+          </div>
+          {item && (
+            <Inspector item={item} onClose={() => show({})}>
+              {selectedGroup && (
+                <button class="small" onClick={() => toggle(selected)}>
+                  {selectedGroup.isFolded ? "Expand" : "Collapse"} {selectedGroup.name}
+                </button>
+              )}
+            </Inspector>
+          )}
+        </Canvas>
+      )}
+      <Legend
+        tenant={tenant}
+        hasTunnels={Boolean(scene?.lines.some((line) => line.isTunnel))}
+        onChoose={(tenant) => show({ tenant })}
+      />
+    </View>
+  );
+}
+
+function Legend({
+  tenant,
+  hasTunnels,
+  onChoose,
+}: {
+  tenant: string;
+  hasTunnels: boolean;
+  onChoose: (tenant: string) => void;
+}) {
+  return (
+    <div class="map-legend" role="group" aria-label="Legend">
+      <div>
+        <span>Tenants</span>
+        {tenantNames.value.map((name) => (
+          <button
+            key={name}
+            class="small"
+            aria-pressed={name === tenant}
+            title={name === tenant ? "Show all tenants" : "Show only this tenant"}
+            onClick={() => onChoose(name === tenant ? "" : name)}
+          >
+            <i style={{ background: tenantColor(name) }} />
+            {name}
+          </button>
+        ))}
+      </div>
+      <div>
+        {hasTunnels && (
+          <span>
+            <i class="key-tunnel" />
+            tunnel
+          </span>
+        )}
+        <span>
+          <i class="key-pending" />
+          pending
+        </span>
+        <span>
+          <b class="key-unknown">?</b>unknown
+        </span>
+        <span>
+          <b class="key-degraded">!</b>degraded
+        </span>
+        <span>
+          <b class="key-down">×</b>fault
+        </span>
+      </div>
+    </div>
+  );
+}

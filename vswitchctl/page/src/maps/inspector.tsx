@@ -1,0 +1,84 @@
+/** A summary of the object that is selected on the map. */
+
+import { X } from "lucide-preact";
+import type { ComponentChildren } from "preact";
+import { Facts, StateBadge, TenantBadge } from "../components";
+import { formatRate } from "../format";
+import { portRates } from "../state/inventory";
+import { href, objectHref } from "../state/router";
+import { type Item, kindName } from "./scene";
+import { isEndpoint, site, type SiteNode } from "./site";
+
+const MAX_LISTED_FAULTS = 4;
+
+/** Return the sum of the rates of a node's links in both directions, or "" if no host reports a rate. */
+function describeRate(node: SiteNode): string {
+  const links = new Set(site.value.cables.get(node)?.map(({ link }) => link.id));
+  const ports = (portRates.data.value ?? []).filter(({ topology, entity }) =>
+    links.has(`${topology}/${entity}`),
+  );
+  return ports.length
+    ? formatRate(ports.reduce((sum, port) => sum + port.rx_bytes_per_second + port.tx_bytes_per_second, 0))
+    : "";
+}
+
+export function Inspector({
+  item,
+  onClose,
+  children,
+}: {
+  item: Item;
+  onClose: () => void;
+  children: ComponentChildren;
+}) {
+  const { node } = item;
+  const faults = [...new Map(item.faults.map((fault) => [fault.reason, fault])).values()];
+  const facts: [string, ComponentChildren][] = [
+    [
+      "Status",
+      item.status && (
+        <>
+          <StateBadge state={item.status} /> {item.reason}
+        </>
+      ),
+    ],
+    ["Tenant", item.tenant && <TenantBadge name={item.tenant} />],
+    ["Host", node?.host],
+    ["Networks", node?.networks.join(", ")],
+    ["Addresses", node?.addresses.join(", ")],
+    ["Traffic", node && describeRate(node)],
+  ];
+  return (
+    <aside class="map-inspector" aria-label="Selected object">
+      <div class="map-inspector-title">
+        <h2>
+          {node?.name ?? item.name} <span class="soft">{kindName(item.kind)}</span>
+        </h2>
+        <button class="small" aria-label="Close" onClick={onClose}>
+          <X size={14} />
+        </button>
+      </div>
+      {faults.slice(0, MAX_LISTED_FAULTS).map((fault) => (
+        <p key={fault.reason}>
+          <StateBadge state={fault.health} /> {fault.reason}{" "}
+          <span class="soft map-remedy">{fault.remedy}</span>
+        </p>
+      ))}
+      {faults.length > MAX_LISTED_FAULTS && <a href={href(["overview"])}>Show all {faults.length} faults</a>}
+      <Facts facts={facts.filter(([, value]) => value)} />
+      <div class="row">
+        {item.object && (
+          <a class="button small primary" href={objectHref(item.object)}>
+            Details and actions
+          </a>
+        )}
+        {node && isEndpoint(node) && (
+          <a class="button small" href={href(["path"], { from: node.id })}>
+            Trace from here
+          </a>
+        )}
+        {children}
+      </div>
+    </aside>
+  );
+}

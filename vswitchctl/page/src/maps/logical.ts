@@ -1,0 +1,117 @@
+/** Builds the logical map: the outside, and the routers, networks and endpoints of each tenant. */
+
+import type { Schemas } from "../api/client";
+import { degraded } from "./faults";
+import {
+  type Card,
+  type Group,
+  type Line,
+  NO_CONDITION,
+  nodeItem,
+  type Scene,
+  type SceneOptions,
+} from "./scene";
+import { byName, type Fault, isEndpoint, type Site, type SiteNode } from "./site";
+
+type Network = Schemas["NetworkView"];
+type Router = Schemas["RouterView"];
+
+const MAX_LISTED_SUBNETS = 2;
+const DEFAULT_ROUTES = new Set(["default", "0.0.0.0/0", "::/0"]);
+const OUTSIDE: Card = { ...NO_CONDITION, id: "outside", kind: "outside", name: "Outside", chips: [] };
+
+export function logicalScene(
+  site: Site,
+  networks: readonly Network[],
+  routers: readonly Router[],
+  faults: readonly Fault[],
+  { tenant, isFolded }: SceneOptions,
+): Scene {
+  const faultsByEntity = Map.groupBy(faults, (fault) => `${fault.topology}/${fault.entity}`);
+  const cards = new Map<string, Card>();
+  function addCard(kind: "network" | "router", view: Network | Router, details: string[]) {
+    const { topology, name, status, reason } = view;
+    const id = `${kind}/${topology}/${name}`;
+    const faults = [...(faultsByEntity.get(`${topology}/${view.entity}`) ?? [])];
+    cards.set(id, {
+      id,
+      kind,
+      name,
+      tenant: view.tenant,
+      status,
+      reason,
+      faults,
+      details,
+      object: { kind, topology, name },
+      chips: [],
+    });
+  }
+  const shownRouters = routers.filter((router) => !tenant || router.tenant === tenant).sort(byName);
+  for (const router of shownRouters) addCard("router", router, [router.nat ? `NAT ${router.nat}` : "router"]);
+  for (const network of networks.toSorted(byName))
+    addCard("network", network, describeSubnets(network.subnets));
+
+  const networkCard = (topology: string, name: string) => cards.get(`network/${topology}/${name}`);
+  for (const node of [...site.nodes.values()].filter(isEndpoint)) {
+    const item = { ...nodeItem(node), faults: [...node.faults, ...hostFaults(site, node)] };
+    node.networks.forEach((name, index) =>
+      networkCard(node.topology, name)?.chips.push({ ...item, key: `${node.id}#${index}` }),
+    );
+  }
+  // This map has no uplinks or tunnels, so their faults mark the networks that they carry.
+  for (const fault of faults.filter(({ kind }) => ["uplink", "bond", "vlan", "tunnel"].includes(kind))) {
+    for (const name of fault.networks) networkCard(fault.topology, name)?.faults.push(degraded(fault));
+  }
+
+  const shared = new Set<Card>();
+  const lines: Line[] = [];
+  for (const router of shownRouters) {
+    const from = `router/${router.topology}/${router.name}`;
+    const leadsOutside = router.nat || router.routes.some((route) => DEFAULT_ROUTES.has(route.to));
+    const outside = networkCard(router.topology, router.outside) ?? (leadsOutside ? OUTSIDE : undefined);
+    if (outside) shared.add(outside);
+    for (const card of new Set([
+      outside,
+      ...router.networks.map((name) => networkCard(router.topology, name)),
+    ])) {
+      if (card) lines.push({ ...NO_CONDITION, id: `${from}--${card.name}`, from, to: card.id });
+    }
+  }
+
+  const linked = new Set(lines.map(({ to }) => to));
+  const owned = [...cards.values()].filter(
+    (card) => !shared.has(card) && (!tenant || card.tenant === tenant || linked.has(card.id)),
+  );
+  const hasSeveralTopologies = new Set(networks.map(({ topology }) => topology)).size > 1;
+  const groups = [...Map.groupBy(owned, (card) => `tenant/${card.object?.topology}/${card.tenant}`)].map(
+    ([id, cards]): Group => {
+      const [, topology, tenant = ""] = id.split("/");
+      const name = hasSeveralTopologies ? `${topology}/${tenant}` : tenant;
+      return {
+        ...NO_CONDITION,
+        id,
+        kind: "tenant",
+        name,
+        tenant,
+        cards,
+        isFolded: isFolded(id),
+        hasFrame: true,
+      };
+    },
+  );
+  return { shared: [...shared].map(asOutside), groups: groups.sort(byName), lines };
+}
+
+function asOutside(card: Card): Card {
+  return card === OUTSIDE ? card : { ...card, kind: "outside", name: `Outside: ${card.name}` };
+}
+
+function describeSubnets(subnets: readonly string[]): string[] {
+  if (subnets.length <= MAX_LISTED_SUBNETS) return [...subnets];
+  return [...subnets.slice(0, 1), `and ${subnets.length - 1} more`];
+}
+
+/** Return the faults that stop the whole host of an endpoint. */
+function hostFaults(site: Site, node: SiteNode): Fault[] {
+  return site.hosts.get(node.host)?.faults.filter(({ kind }) => kind === "host" || kind === "switch") ?? [];
+}

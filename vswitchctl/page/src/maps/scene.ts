@@ -1,0 +1,95 @@
+/**
+ * The contents of a map, without positions.
+ *
+ * A group is a host or a tenant, and contains cards. A card is a device or a network, and contains a chip for
+ * each attached endpoint. Only cards are joined by lines, so a map with 1,000 VMs has few lines.
+ */
+
+import { worstHealth } from "../state/health";
+import type { ObjectRef } from "../state/router";
+import { type Condition, IN_SYNC, type SiteNode } from "./site";
+
+/** An object that the user can select. */
+export interface Item extends Condition {
+  /** The value of the parameter `select`, such as "node/shop/web1" or "host/hv1". */
+  id: string;
+  kind: string;
+  name: string;
+  tenant?: string;
+  details?: string[];
+  object?: ObjectRef;
+  node?: SiteNode;
+}
+
+export interface Chip extends Item {
+  /** The key stays the same when a VM migrates. */
+  key: string;
+  link?: string;
+}
+
+export interface Card extends Item {
+  chips: Chip[];
+}
+
+export interface Group extends Item {
+  cards: Card[];
+  /** A folded group shows its endpoints as dots without names. */
+  isFolded: boolean;
+  hasFrame: boolean;
+}
+
+export interface Line extends Condition {
+  id: string;
+  from: string;
+  to: string;
+  isTunnel?: boolean;
+}
+
+export interface Scene {
+  /** The cards that belong to no group: LANs, overlays and outside networks. */
+  shared: Card[];
+  groups: Group[];
+  lines: Line[];
+}
+
+export interface SceneOptions {
+  /** The only tenant to show, or "" for all tenants. */
+  tenant: string;
+  isFolded: (groupId: string) => boolean;
+}
+
+/** A map with more nodes than this starts with folded groups. */
+export const MAX_UNFOLDED_NODES = 120;
+
+export const NO_CONDITION: Condition = { status: "", reason: "", faults: [] };
+
+const KIND_NAMES: Record<string, string> = {
+  vm: "VM",
+  lan: "physical LAN",
+  tun: "TUN device",
+  "linux-bridge": "Linux bridge",
+  outside: "outside network",
+};
+
+export function kindName(kind: string): string {
+  return KIND_NAMES[kind] ?? kind;
+}
+
+export function nodeItem(node: SiteNode): Item {
+  const { kind, name, topology, tenant, status, reason, faults } = node;
+  // The API derives a LAN such as "VLAN 10" from the uplinks. Such a LAN has no detail view.
+  const object: ObjectRef | undefined = name.includes(" ") ? undefined : { kind: "node", topology, name };
+  return { id: `node/${node.id}`, kind, name, tenant, status, reason, faults, node, object };
+}
+
+/** Return the health and the sync status of an object, omitting the values that need no attention. */
+export function statesOf({ status, faults }: Condition): string[] {
+  return [faults.length ? worstHealth(faults) : "", status === IN_SYNC ? "" : status].filter(Boolean);
+}
+
+/** Return the condition of one symbol that stands for several objects. The first object has priority. */
+export function combine(conditions: Condition[]): Condition {
+  const unsynced = conditions.find(({ status }) => status && status !== IN_SYNC);
+  const { status, reason } = unsynced ?? conditions[0] ?? NO_CONDITION;
+  return { status, reason, faults: conditions.flatMap(({ faults }) => faults) };
+}

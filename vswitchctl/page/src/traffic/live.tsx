@@ -1,0 +1,193 @@
+/** The live list of allowed and denied traffic on all hosts. */
+
+import { Pause, Play } from "lucide-preact";
+import { useMemo, useState } from "preact/hooks";
+import { api, unreachableHosts } from "../api/client";
+import { Badge, type Column, Notice, SourceLink, Table } from "../components";
+import { EditRuleButton } from "../editor";
+import { count } from "../format";
+import { isEndpoint, nodeOf, site } from "../maps/site";
+import { hosts } from "../state/inventory";
+import { useQuery } from "../state/resource";
+import { href, navigate } from "../state/router";
+import { tenantColor } from "../state/tenants";
+import { isDenied, TrafficHistory, type TrafficRow } from "./history";
+import { shortName } from "./endpoints";
+
+/** The interval must be well below the 10 seconds for which a host remembers a dropped packet. */
+const POLL_INTERVAL_MS = 2000;
+
+const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+
+function endColumn(title: string, side: "source" | "to"): Column<TrafficRow> {
+  const name = (row: TrafficRow) => shortName(row.topology, row[side]);
+  const address = (row: TrafficRow) => row[`${side}_address`];
+  const tenant = (row: TrafficRow) =>
+    site.value.nodes.get(nodeOf(`${row.topology}/${row[side]}`))?.tenant ?? "";
+  return {
+    title,
+    width: 1.7,
+    value: (row) => `${name(row)} ${address(row)} ${tenant(row)}`,
+    render: (row) => (
+      <>
+        <i class="tenant-dot" title={tenant(row)} style={{ background: tenantColor(tenant(row)) }} />
+        {name(row) || address(row) || "unknown"} <span class="soft">{name(row) && address(row)}</span>
+      </>
+    ),
+  };
+}
+
+/** Return the verdict. "sent" means that the ACLs of the destination have reported no verdict. */
+function verdictOf(row: TrafficRow): string {
+  const destination = site.value.nodes.get(nodeOf(`${row.topology}/${row.to}`));
+  return row.verdict === "allowed" && row.direction !== "in" && destination?.acls.length
+    ? "sent"
+    : row.verdict;
+}
+
+function ruleOf({ acl, rule, direction, reason }: TrafficRow): string {
+  if (rule) return `${acl} rule ${rule}${direction === "out" ? " (outbound)" : ""}`;
+  // The other columns already show the verdict, the interface and the line.
+  return reason.replace(/^blocked by the ACLs of \S+: /, "").replace(/ \([^()]*:\d+\)$/, "");
+}
+
+const COLUMNS: Column<TrafficRow>[] = [
+  endColumn("Source", "source"),
+  endColumn("Destination", "to"),
+  { title: "Port", width: 0.9, value: (row) => `${row.protocol || "unknown"} ${row.port ?? ""}` },
+  {
+    title: "Verdict",
+    width: 0.95,
+    value: verdictOf,
+    render: (row) => (
+      <Badge tone={isDenied(row) ? "warn" : verdictOf(row) === "allowed" ? "ok" : "info"}>
+        {verdictOf(row)}
+      </Badge>
+    ),
+  },
+  {
+    title: "Rule",
+    width: 2.4,
+    value: ruleOf,
+    render: (row) => (
+      <span class="traffic-rule">
+        <span title={ruleOf(row)}>{ruleOf(row)}</span>{" "}
+        {row.rule > 0 && <EditRuleButton topology={row.topology} acl={row.acl} rule={row.rule} />}
+      </span>
+    ),
+  },
+  {
+    title: "Line",
+    width: 1.15,
+    value: (row) => row.line,
+    render: (row) => <SourceLink topology={row.topology} source={row.line} />,
+  },
+  { title: "Host", width: 0.65, value: (row) => row.host },
+  {
+    title: "Count",
+    width: 0.7,
+    numeric: true,
+    value: (row) => row.count,
+  },
+  { title: "Seen", width: 0.85, value: (row) => (row.isCurrent ? "now" : CLOCK.format(row.time)) },
+];
+
+function openPath(row: TrafficRow): void {
+  const end = (name: string) => name && `${row.topology}/${name}`;
+  // A connection from the outside is addressed to the NAT address, and not to the interface.
+  const isTranslated = !row.source && !row.interface;
+  navigate(
+    href(["path"], {
+      from: end(row.source) || row.source_address,
+      address: row.source && row.source_address,
+      to: (!isTranslated && end(row.to)) || row.to_address,
+      protocol: row.protocol.replace("icmpv6", "icmp") || "unknown",
+      port: row.port,
+    }),
+  );
+}
+
+/** Read the traffic of all hosts. Also return the reasons why the list is incomplete. */
+async function readTraffic(history: TrafficHistory, signal: AbortSignal) {
+  const { data: reports = [], response } = await api.GET("/traffic", { signal });
+  const gaps = [
+    ...unreachableHosts(response).map(({ host, reason }) => ({ host, reason: `no report: ${reason}` })),
+    ...reports.flatMap(({ host, gaps }) => gaps.map((reason) => ({ host, reason }))),
+  ];
+  const accounted = new Set([...reports, ...gaps].map(({ host }) => host));
+  for (const { name } of hosts.data.peek() ?? []) {
+    if (!accounted.has(name))
+      gaps.push({ host: name, reason: "no report, because no daemon of release 0.8.0 or later replied" });
+  }
+  return { rows: history.update(reports, Date.now()), gaps: Map.groupBy(gaps, ({ reason }) => reason) };
+}
+
+export function LiveTraffic() {
+  const history = useMemo(() => new TrafficHistory(), []);
+  const { data, error } = useQuery((signal) => readTraffic(history, signal), [], POLL_INTERVAL_MS);
+  const [frozenRows, setFrozenRows] = useState<TrafficRow[]>();
+  const [verdict, setVerdict] = useState("");
+  const rows = (frozenRows ?? data?.rows)?.filter(
+    (row) => !verdict || isDenied(row) === (verdict === "denied"),
+  );
+  const untracked = [...site.value.nodes.values()].filter((node) => isEndpoint(node) && !node.acls.length);
+  const toolbar = (
+    <>
+      <select
+        aria-label="Verdict"
+        value={verdict}
+        onChange={(event) => setVerdict(event.currentTarget.value)}
+      >
+        <option value="">All verdicts</option>
+        <option value="allowed">Allowed</option>
+        <option value="denied">Denied</option>
+      </select>
+      <button onClick={() => setFrozenRows(frozenRows ? undefined : data?.rows)}>
+        {frozenRows ? <Play /> : <Pause />} {frozenRows ? "Resume" : "Pause"}
+      </button>
+    </>
+  );
+  return (
+    <>
+      {error && <Notice tone="bad">The traffic cannot be read: {error}</Notice>}
+      {data && data.gaps.size > 0 && (
+        <Notice tone="warn">
+          The list is incomplete.
+          <ul class="traffic-gaps" tabIndex={0}>
+            {[...data.gaps].map(([reason, gaps]) => (
+              <li key={reason}>
+                {gaps.map(({ host }) => host).join(", ")}: {reason}
+              </li>
+            ))}
+          </ul>
+        </Notice>
+      )}
+      <Table
+        label="Traffic"
+        rows={rows}
+        columns={COLUMNS}
+        rowKey={(row) => row.key}
+        onRowClick={openPath}
+        toolbar={toolbar}
+        empty="The hosts have reported no such traffic yet."
+        fill
+      />
+      <details class="traffic-limits soft">
+        <summary>
+          Allowed traffic appears only if a stateful ACL or NAT tracks it.
+          {untracked.length > 0 && ` ACLs are not set on ${count(untracked.length, "endpoint")}.`}
+        </summary>
+        <ul>
+          <li>The count is the number of tracked connections, or the number of denied packets.</li>
+          <li>A closed connection is listed until its conntrack entry expires.</li>
+          <li>The verdict “sent” means that the ACLs of the destination have reported no verdict.</li>
+          <li>
+            One denied row can stand for several similar packets. The kernel datapath records only the headers
+            that it examined.
+          </li>
+          <li>Packets that are lost to a fault, a rate limit or the MTU are not listed as denied.</li>
+        </ul>
+      </details>
+    </>
+  );
+}

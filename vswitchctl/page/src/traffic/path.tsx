@@ -1,0 +1,188 @@
+/** Traces a packet between two interfaces or IP addresses, and shows its path as stages and on the map. */
+
+import { ArrowLeftRight } from "lucide-preact";
+import { useMemo, useState } from "preact/hooks";
+import { Loading } from "../components";
+import { Canvas } from "../maps/canvas";
+import { physicalScene } from "../maps/physical";
+import { MAX_UNFOLDED_NODES } from "../maps/scene";
+import { isEndpoint, nodeOf, site } from "../maps/site";
+import { faults } from "../state/health";
+import { revision, useQuery } from "../state/resource";
+import { href, navigate, route } from "../state/router";
+import { type PathQuery, PROTOCOLS, type Trace, tracePath } from "./endpoints";
+import { pathMarks } from "./route";
+import { Stages } from "./stages";
+
+function showPath(query: PathQuery): void {
+  navigate(href(["path"], { ...query, port: query.protocol === "icmp" ? "" : query.port }));
+}
+
+export function Path() {
+  const parameter = (name: string) => route.value.query.get(name)?.trim() ?? "";
+  const query = {
+    from: parameter("from"),
+    to: parameter("to"),
+    protocol: parameter("protocol") || "icmp",
+    port: parameter("port"),
+    address: parameter("address"),
+  };
+  const key = JSON.stringify(query);
+  const isComplete = Boolean(query.from && query.to);
+  // A fault, its repair and a change of the topology can each change the result.
+  const { data, error, isLoading, reload } = useQuery(
+    async (signal) => (isComplete ? { key, trace: await tracePath(query, signal) } : undefined),
+    [key, faults.value, revision.value],
+  );
+  const trace = data?.key === key ? data.trace : undefined;
+
+  function pick(id: string) {
+    const node = site.value.nodes.get(id.replace(/^node\//, ""));
+    if (node && isEndpoint(node)) showPath({ ...query, [query.from ? "to" : "from"]: node.id });
+  }
+
+  return (
+    <>
+      <PathForm
+        query={query}
+        onSubmit={(next) => (JSON.stringify(next) === key ? reload() : showPath(next))}
+      />
+      <div aria-live="polite">
+        {!isComplete ? (
+          <p class="path-hint soft">
+            Enter a source and a destination, or select two endpoints on the map. No packet is sent.
+          </p>
+        ) : trace ? (
+          <p
+            class={`verdict ${trace.delivered ? "" : "bad"} ${(trace.back ?? trace.forth).fault ? "fault" : ""}`}
+          >
+            {trace.sentence}
+          </p>
+        ) : error && !isLoading ? (
+          <p class="verdict bad fault">{error}</p>
+        ) : (
+          <Loading />
+        )}
+      </div>
+      <div class="path-result">
+        {trace && (
+          <section class="path-stages" aria-label="Stages" key={key}>
+            <Stages way={trace.forth} topology={trace.topology} />
+            {trace.back && (
+              <details class="path-reply" open={!trace.delivered}>
+                <summary>{trace.delivered ? "The reply comes back" : "The reply does not come back"}</summary>
+                <Stages way={trace.back} topology={trace.topology} />
+              </details>
+            )}
+          </section>
+        )}
+        <PathMap trace={trace} onSelect={pick} />
+      </div>
+    </>
+  );
+}
+
+function PathForm({ query, onSubmit }: { query: PathQuery; onSubmit: (query: PathQuery) => void }) {
+  // Edits are discarded when the address of the view changes.
+  const [edited, setEdited] = useState({ route: route.value, query });
+  const draft = edited.route === route.value ? edited.query : query;
+  const edit = (changes: Partial<PathQuery>) =>
+    setEdited({ route: route.value, query: { ...draft, ...changes } });
+  const bind = (name: keyof PathQuery, changes = {}) => ({
+    value: draft[name],
+    onInput: (event: { currentTarget: { value: string } }) =>
+      edit({ [name]: event.currentTarget.value, ...changes }),
+  });
+  const options = useMemo(
+    () =>
+      [...site.value.nodes.values()]
+        .filter(isEndpoint)
+        .flatMap((node) => [
+          <option value={node.id} label={node.addresses.join(", ")} />,
+          ...(node.attachments.length > 1 ? node.attachments : []).map(({ end, network }) => (
+            <option value={`${node.topology}/${end}`} label={`${end} in ${network}`} />
+          )),
+        ]),
+    [site.value],
+  );
+  const endAttributes = {
+    list: "path-ends",
+    required: true,
+    placeholder: "VM, interface or IP address",
+    autocomplete: "off",
+  };
+  return (
+    <form
+      class="path-form"
+      onSubmit={(event) => {
+        event.preventDefault();
+        onSubmit(draft);
+      }}
+    >
+      <label class="field path-end">
+        From
+        <input {...endAttributes} {...bind("from", { address: "" })} />
+      </label>
+      <button
+        type="button"
+        aria-label="Swap the source and the destination"
+        onClick={() => onSubmit({ ...draft, from: draft.to, to: draft.from, address: "" })}
+      >
+        <ArrowLeftRight />
+      </button>
+      <label class="field path-end">
+        To
+        <input {...endAttributes} {...bind("to")} />
+      </label>
+      <label class="field">
+        Protocol
+        <select {...bind("protocol")}>
+          {PROTOCOLS.map((name) => (
+            <option>{name}</option>
+          ))}
+        </select>
+      </label>
+      <label class="field">
+        Port
+        <input
+          type="number"
+          min={0}
+          max={65535}
+          required
+          disabled={draft.protocol === "icmp"}
+          {...bind("port")}
+        />
+      </label>
+      <button class="primary">Trace</button>
+      <datalist id="path-ends">{options}</datalist>
+    </form>
+  );
+}
+
+/** Show the physical map. On a large site, the map has only the hosts and the endpoints of the path. */
+function PathMap({ trace, onSelect }: { trace?: Trace; onSelect: (id: string) => void }) {
+  const { scene, marks } = useMemo(() => {
+    const marks = trace ? pathMarks(site.value, trace) : new Map<string, string>();
+    const isLarge = site.value.nodes.size > MAX_UNFOLDED_NODES;
+    const scene = physicalScene(site.value, { tenant: "", isFolded: () => isLarge && !trace });
+    if (isLarge && trace) {
+      const ends = [trace.source, trace.to].map((end) => nodeOf(`node/${trace.topology}/${end}`));
+      for (const card of scene.groups.flatMap(({ cards }) => cards))
+        card.chips = card.chips.filter(({ id }) => ends.includes(id));
+      scene.groups = scene.groups.filter(({ cards }) =>
+        cards.some((card) => marks.has(card.id) || card.chips.length),
+      );
+      scene.shared = scene.shared.filter(({ id }) => marks.has(id));
+    }
+    return { scene, marks };
+  }, [site.value, trace]);
+  return (
+    <Canvas
+      label="Path on the physical map"
+      scene={scene}
+      marks={marks}
+      fitKey={`${trace?.source} ${trace?.to}`}
+      onSelect={onSelect}
+    />
+  );
+}

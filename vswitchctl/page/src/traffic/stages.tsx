@@ -1,0 +1,81 @@
+/** The stages of a traced packet, with the flows of each stage folded under it. */
+
+import {
+  ArrowLeftRight,
+  Ban,
+  Cable,
+  Flag,
+  Gauge,
+  Router,
+  Send,
+  Shield,
+  Split,
+  Waypoints,
+} from "lucide-preact";
+import type { Schemas } from "../api/client";
+import { SourceLink } from "../components";
+import { EditRuleButton } from "../editor";
+import { count } from "../format";
+
+const KINDS: Record<string, [string, typeof Send]> = {
+  source: ["Source", Send],
+  "port-security": ["Port security", Shield],
+  limit: ["Rate limit", Gauge],
+  "outbound-acl": ["Outbound ACL", Shield],
+  router: ["Router", Router],
+  nat: ["NAT", ArrowLeftRight],
+  switch: ["Switch", Split],
+  link: ["Link", Cable],
+  vlan: ["VLAN", Cable],
+  tunnel: ["Tunnel", Waypoints],
+  "inbound-acl": ["Inbound ACL", Shield],
+  "foreign-flow": ["Foreign flow", Split],
+  fault: ["Fault", Ban],
+  destination: ["Destination", Flag],
+};
+
+export function Stages({ way, topology }: { way: Schemas["Way"]; topology: string }) {
+  return (
+    <ol class="stages">
+      {way.stages.map((stage) => {
+        const [title, Icon] = KINDS[stage.kind] ?? [stage.kind, Split];
+        const [, section, acl] = stage.entity.split("/");
+        // A flow without a match only passes every packet to the next table.
+        const hops = (stage.hops ?? [])
+          .filter((index) => way.hops[index].match || index === way.decided)
+          .map((index) => way.hops[index]);
+        return (
+          <li class={`stage ${stage.stops ? "stops" : ""}`} data-kind={stage.kind}>
+            <span class="stage-icon">{stage.stops ? <Ban /> : <Icon />}</span>
+            <div class="row">
+              <strong>{title}</strong>
+              <span class="soft">
+                {[...new Set([stage.host, stage.to_host])].filter(Boolean).join(" → ")}
+              </span>
+              <SourceLink topology={topology} source={stage.source} />
+              {section === "acls" && stage.rule > 0 && (
+                <EditRuleButton topology={topology} acl={acl} rule={stage.rule} />
+              )}
+            </div>
+            <p>{stage.text.replace(` (${stage.source})`, "")}</p>
+            {hops.length > 0 && (
+              <details>
+                <summary>{count(hops.length, "flow")}</summary>
+                <ul class="mono">
+                  {hops.map((hop) => (
+                    <li>
+                      <b>
+                        {hop.bridge} {hop.table}
+                      </b>{" "}
+                      {hop.words}
+                    </li>
+                  ))}
+                </ul>
+              </details>
+            )}
+          </li>
+        );
+      })}
+    </ol>
+  );
+}
