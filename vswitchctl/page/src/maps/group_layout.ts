@@ -9,7 +9,7 @@ import { graphlib, layout } from "@dagrejs/dagre";
 import type { Group, Line } from "./scene";
 import { labelWidth, type Point, type Size, sizeCard, type SizedCard, TITLE_INDENT } from "./sizes";
 
-const LAYER_GAP = 26;
+const LAYER_GAP = 30;
 const CARD_GAP = 14;
 const FRAME_PADDING = 12;
 const PARALLEL_GAP = 10;
@@ -58,7 +58,7 @@ export function layOutGroup(group: Group, lines: Line[]): GroupLayout {
         moved(point, { x: (index - (parallel.length - 1) / 2) * spread, y: 0 }),
       );
       routes.set(line, route);
-      if (upper === TOP) exits.push(route[0]!);
+      if (upper === TOP) exits.push(route[0]);
     });
   }
 
@@ -126,11 +126,11 @@ function buildGraph(cards: Map<string, Size>, pairs: Pair[]) {
 function followEdge(points: Point[], upper: PlacedCard | undefined, lower: PlacedCard): Point[] {
   const route = upper ? [{ x: upper.x + upper.width / 2, y: upper.y + upper.height }] : [];
   for (let gap = 1; gap < points.length - 1; gap += 2) {
-    const { y } = points[gap]!;
+    const { y } = points[gap];
     const previous = route.at(-1);
     if (previous) route.push({ x: previous.x, y: y - LAYER_GAP / 2 });
     route.push({
-      x: gap === points.length - 2 ? lower.x + lower.width / 2 : points[gap + 1]!.x,
+      x: gap === points.length - 2 ? lower.x + lower.width / 2 : points[gap + 1].x,
       y: y + LAYER_GAP / 2,
     });
   }

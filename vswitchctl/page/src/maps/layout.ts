@@ -126,15 +126,6 @@ function draw(
   const pieces: { line: Line; row: Row; points: Point[] }[] = [];
   const rowStart = (boxes: Size[]) => (risers.size * LANE_GAP + width - rowWidth(boxes)) / 2;
 
-  let x = rowStart(shared);
-  for (const box of shared) {
-    cards.push({ ...box, x, y: 0 });
-    for (const line of laneNames.keys()) {
-      if (line.from !== box.card.id && line.to !== box.card.id) continue;
-      pieces.push({ line, row: rows[0]!, points: [{ x: x + box.width / 2, y: box.height }] });
-    }
-    x += box.width + GROUP_GAP;
-  }
   for (const row of rows) {
     const origin = { x: rowStart(row.layouts), y: row.y };
     for (const { group, ...layout } of row.layouts) {
@@ -147,11 +138,29 @@ function draw(
     }
   }
 
+  // A single shared card is centered above its lines, and any other cards are centered above the groups.
+  const drops = pieces
+    .filter(({ line, row }) => row === rows[0] && laneNames.get(line) === shared[0]?.card.id)
+    .map(({ points }) => points[0].x);
+  let x = rowStart(shared);
+  if (shared.length === 1 && drops.length) {
+    const median = (drops[(drops.length - 1) >> 1] + drops[drops.length >> 1]) / 2;
+    x = Math.max(0, Math.min(median - shared[0].width / 2, width - shared[0].width));
+  }
+  for (const box of shared) {
+    cards.unshift({ ...box, x, y: 0 });
+    for (const line of laneNames.keys()) {
+      if (line.from !== box.card.id && line.to !== box.card.id) continue;
+      pieces.unshift({ line, row: rows[0], points: [{ x: x + box.width / 2, y: box.height }] });
+    }
+    x += box.width + GROUP_GAP;
+  }
+
   const lines = [...Map.groupBy(pieces, ({ line }) => line)].map(([line, halves]): PlacedLine => {
     const lane = laneNames.get(line);
-    if (!lane) return { line, points: halves[0]!.points, ownPoints: halves[0]!.points };
+    if (!lane) return { line, points: halves[0].points, ownPoints: halves[0].points };
     const [first = [], second = []] = halves.map(({ row, points }) => [
-      { x: points[0]!.x, y: row.lanes.get(lane)! },
+      { x: points[0].x, y: row.lanes.get(lane)! },
       ...points,
     ]);
     const riser =

@@ -54,9 +54,11 @@ export function logicalScene(
   const networkCard = (topology: string, name: string) => cards.get(`network/${topology}/${name}`);
   for (const node of [...site.nodes.values()].filter(isEndpoint)) {
     const item = { ...nodeItem(node), faults: [...node.faults, ...hostFaults(site, node)] };
-    node.networks.forEach((name, index) =>
-      networkCard(node.topology, name)?.chips.push({ ...item, key: `${node.id}#${index}` }),
-    );
+    node.networks.forEach((name, index) => {
+      const address = node.attachments.find(({ network }) => network === name)?.addresses?.[0];
+      const note = [address, site.hosts.size > 1 && node.host].filter(Boolean).join(" · ");
+      networkCard(node.topology, name)?.chips.push({ ...item, note, key: `${node.id}#${index}` });
+    });
   }
   // This map has no uplinks or tunnels, so their faults mark the networks that they carry.
   for (const fault of faults.filter(({ kind }) => ["uplink", "bond", "vlan", "tunnel"].includes(kind))) {

@@ -79,7 +79,8 @@ function buildCards(site: Site, host: string, nodes: SiteNode[]): Card[] {
     const cables = site.cables.get(node) ?? [];
     if (!cables.length) others.chips.push({ ...nodeItem(node), key: `${node.id}#0` });
     cables.forEach(({ link, far }, index) => {
-      const end = node.interfaces.find((name) => link.name.split("--").includes(name));
+      const { end, addresses } =
+        node.attachments.find(({ end }) => link.name.split("--").includes(end)) ?? {};
       const name = cables.length > 1 && end ? end : node.name;
       const chip = {
         ...nodeItem(node),
@@ -87,6 +88,7 @@ function buildCards(site: Site, host: string, nodes: SiteNode[]): Card[] {
         name,
         key: `${node.id}#${index}`,
         link: link.id,
+        note: addresses?.[0],
       };
       (cards.get(far) ?? others).chips.push(chip);
     });

@@ -25,6 +25,8 @@ export interface Chip extends Item {
   /** The key stays the same when a VM migrates. */
   key: string;
   link?: string;
+  /** A short text beside the name, such as an address. */
+  note?: string;
 }
 
 export interface Card extends Item {

@@ -99,7 +99,7 @@ export function Shapes({ drawing, marks }: { drawing: Drawing; marks: Marks }) {
           <Endpoint
             key={box.chip.key}
             box={box}
-            mark={marks.get(box.chip.link ?? "") ?? marks.get(box.chip.id)}
+            mark={(box.chip.link && marks.get(box.chip.link)) ?? marks.get(box.chip.id)}
           />
         ))}
       </g>
@@ -227,6 +227,11 @@ function Endpoint({ box, mark }: { box: PlacedChip; mark?: string }) {
       {!isDot && (
         <text x={CHIP_INDENT} y={16}>
           {shorten(chip.name)}
+        </text>
+      )}
+      {!isDot && chip.note && (
+        <text class="map-detail" x={width - 8} y={16} text-anchor="end">
+          {shorten(chip.note)}
         </text>
       )}
       <StateSymbol item={chip} x={isDot ? width / 2 : 12.5} y={height / 2} />

@@ -26,6 +26,7 @@ export const DETAIL_HEIGHT = 16;
 export const CHIP_INDENT = 24;
 const CHIP_HEIGHT = 24;
 const DOT_SIZE = 10;
+const NOTE_GAP = 16;
 
 let context: CanvasRenderingContext2D | undefined;
 let family: string | undefined;
@@ -74,9 +75,16 @@ export function sizeCard(card: Card, hasDots: boolean): SizedCard {
   const height = hasDots ? DOT_SIZE : CHIP_HEIGHT;
   const width = hasDots
     ? DOT_SIZE
-    : CHIP_INDENT + 8 + Math.max(0, ...chips.map(({ name }) => labelWidth(name, "detail")));
+    : CHIP_INDENT +
+      8 +
+      Math.max(
+        0,
+        ...chips.map(
+          ({ name, note }) => labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0),
+        ),
+      );
   // The chips form a block that is somewhat wider than high.
-  const balancedColumns = Math.round(Math.sqrt((1.6 * chips.length * (height + gap)) / (width + gap)));
+  const balancedColumns = Math.round(Math.sqrt((2.1 * chips.length * (height + gap)) / (width + gap)));
   const columns = Math.max(1, balancedColumns, Math.floor((textWidth + gap) / (width + gap)));
   const innerWidth = Math.max(textWidth, columns * (width + gap) - gap);
   const step = hasDots ? width + gap : (innerWidth + gap) / columns;

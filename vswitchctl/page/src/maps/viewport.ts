@@ -5,7 +5,7 @@ import { type D3ZoomEvent, zoom, zoomIdentity, zoomTransform } from "d3-zoom";
 import type { Point, Size } from "./sizes";
 
 const MARGIN = 20;
-const MAX_FIT_SCALE = 2.2;
+const MAX_FIT_SCALE = 1.75;
 const PAN_STEP = 80;
 export const ZOOM_STEP = 1.4;
 

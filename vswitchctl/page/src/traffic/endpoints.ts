@@ -101,10 +101,14 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
   if (protocol !== "icmp" && !query.port) throw new Error("Enter the destination port.");
   const address = parseAddress(query.from) || query.address;
   const version = address.includes(":") ? (6 as const) : (4 as const);
+  const [sources, destinations] = [query.from, query.to].map(findCandidates);
+
   async function trace(source: string, destination?: Candidate): Promise<Trace> {
     const request = {
       source,
-      to: destination && !parseAddress(query.to) ? fullName(destination) : query.to,
+      // The daemon looks up an address from the network of the source, but a trunk has several networks.
+      to:
+        destination && !(parseAddress(query.to) && sources.at(0)?.network) ? fullName(destination) : query.to,
       protocol,
       ...(protocol !== "icmp" && { port: Number(query.port) }),
       ...(address && { version, packet: `${version === 6 ? "ipv6_src" : "ip_src"}=${address}` }),
@@ -114,7 +118,6 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
     return { ...view, topology: entry?.node.topology ?? "" };
   }
 
-  const [sources, destinations] = [query.from, query.to].map(findCandidates);
   if (sources.length) {
     const { source, destination } = closestPair(query.from, sources, destinations);
     return trace(fullName(source), destination);
