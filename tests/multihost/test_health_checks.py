@@ -44,11 +44,11 @@ nodes:
   web1: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
   web2: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: web, ip: 10.1.0.12/24}}}
   web3: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web, ip: 10.1.0.13/24}}}
-  app: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: app, ip: 10.2.0.13/24}}}
+  app: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: app, ip: 10.2.0.13/24}}}
 """
 """Only tunnels carry the network `app`."""
 
-HOSTS = {"web1": "hv1", "web2": "hv2", "web3": "hv3", "app": "hv3"}
+HOSTS = {"web1": "hv1", "web2": "hv2", "web3": "hv3", "app": "hv2"}
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
 
 
 def working_targets(lab: Lab) -> set[str]:
-    return {row["target"] for row in lab.api("hv3", "/nat") if row["health"] == "ok"}
+    return {row["target"] for row in lab.api("hv2", "/nat") if row["health"] == "ok"}
 
 
 def check_power_cut(lab: Lab, host: str, remaining: set[str]) -> None:
@@ -77,7 +77,7 @@ def check_power_cut(lab: Lab, host: str, remaining: set[str]) -> None:
 @pytest.mark.alone
 def test_the_targets_of_a_dead_host_are_unused_within_five_seconds(lab: Lab) -> None:
     (router,) = shared_routers(load(lab.file).require())
-    assert [candidate.host for candidate in router.order] == ["hv1", "hv2", "hv3"]
+    assert [candidate.host for candidate in router.order] == ["hv3", "hv1", "hv2"]
     client = Site(lab).namespace("router")
     with ExitStack() as servers:
         for name, host in HOSTS.items():
@@ -85,10 +85,10 @@ def test_the_targets_of_a_dead_host_are_unused_within_five_seconds(lab: Lab) -> 
         until(lambda: working_targets(lab) == set(HOSTS), "a standby host lists all targets as working")
         wait_for_targets(client, 80, set(HOSTS))
 
-        check_power_cut(lab, "hv1", {"web2", "web3", "app"})  # hv2 takes over NAT and the health checks.
-        problems = json.loads(lab.on("hv3", "vswitchctl", "status", "--json").stdout)["problems"]
-        (dead_host,) = (problem for problem in problems if problem["cause"] == "host:hv1")
-        assert any(text.startswith("target web1 of port forward") for text in dead_host["consequences"])
+        check_power_cut(lab, "hv3", {"web1", "web2", "app"})  # hv1 takes over NAT and the health checks.
+        problems = json.loads(lab.on("hv2", "vswitchctl", "status", "--json").stdout)["problems"]
+        (dead_host,) = (problem for problem in problems if problem["cause"] == "host:hv3")
+        assert any(text.startswith("target web3 of port forward") for text in dead_host["consequences"])
 
-        with lasting_connections(client, 80, buckets=slice(1, None, len(HOSTS))):
-            check_power_cut(lab, "hv3", {"web2"})  # The intent database now has no quorum.
+        with lasting_connections(client, 80, buckets=slice(0, None, len(HOSTS))):
+            check_power_cut(lab, "hv2", {"web1"})  # The intent database now has no quorum.
