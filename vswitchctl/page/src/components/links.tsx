@@ -15,6 +15,7 @@ export function ObjectLink({
   name: string;
   children?: ComponentChildren;
 }) {
+  if (kind === "host" && isTenant.value) return <>{children ?? name}</>; // Tenants cannot open hosts.
   return name ? <a href={objectHref({ kind, topology, name })}>{children ?? name}</a> : null;
 }
 

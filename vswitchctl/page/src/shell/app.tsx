@@ -1,12 +1,14 @@
 /** The frame of the web UI, which shows the view that the address names. */
 
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
+import { Tasks } from "../actions/tasks";
 import { messageOf, token } from "../api/client";
 import { Empty, Loading, Notice, View } from "../components";
 import { PendingConfirmations } from "../editor";
 import { watchedResources } from "../state/resource";
 import { route } from "../state/router";
 import { caller, isTenant } from "../state/session";
+import { SearchView } from "../views/search";
 import { Header } from "./header";
 import { Login } from "./login";
 import { NAVIGATION } from "./navigation";
@@ -18,20 +20,21 @@ function CurrentView({ name }: { name: string }) {
   if (error)
     return <Notice tone="bad">This view failed: {messageOf(error)}. Reload the web UI to try again.</Notice>;
   const entry = NAVIGATION.find(({ views }) => Object.hasOwn(views, name));
-  if (!entry)
+  const Content = name === "find" ? SearchView : entry?.views[name];
+  if (!Content)
     return (
       <View title="Not found">
         <Empty>The web UI has no view at this address.</Empty>
       </View>
     );
-  if (entry.isHiddenFromTenants && isTenant.value) {
+  if (entry?.isHiddenFromTenants && isTenant.value) {
     return (
       <View title={entry.title}>
         <Empty>A token that is restricted to a tenant cannot open this view.</Empty>
       </View>
     );
   }
-  const Content = entry.views[name];
+
   return <Content />;
 }
 
@@ -63,6 +66,7 @@ function Shell() {
       <Header />
       <main ref={main} tabIndex={0}>
         <DataWarnings />
+        <Tasks />
         {isLoaded.value && <PendingConfirmations />}
         {isLoaded.value ? <CurrentView key={view} name={view} /> : <Loading />}
       </main>

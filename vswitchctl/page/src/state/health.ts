@@ -61,12 +61,16 @@ const signature = computed(() => {
 const statusSignature = signal("");
 export const isStatusCurrent = computed(() => statusSignature.value === signature.value);
 
-/** Return one problem for each cause that no other cause explains, with the worst problem first. */
-export function groupByCause(checks: HealthCheck[]): Problem[] {
+/** Return the faults that no other fault explains. */
+export function rootFaults(checks: HealthCheck[]): HealthCheck[] {
   const causes = new Set(checks.filter(({ health }) => health === "down").map(({ cause }) => cause));
   const unexplained = checks.filter((fault) => !fault.explained_by?.some((cause) => causes.has(cause)));
-  const rootFaults = unexplained.length ? unexplained : checks; // Two faults can explain each other.
-  const worstFirst = SEVERITIES.flatMap((severity) => rootFaults.filter(({ health }) => health === severity));
+  return unexplained.length ? unexplained : checks; // Two faults can explain each other.
+}
+
+/** Return one problem for each cause, with the worst problem first. */
+function groupByCause(checks: HealthCheck[]): Problem[] {
+  const worstFirst = SEVERITIES.flatMap((severity) => checks.filter(({ health }) => health === severity));
   return [...Map.groupBy(worstFirst, (fault) => fault.cause).values()].map((group) => ({
     ...group[0],
     severity: worstHealth(group) || "unknown",
@@ -81,7 +85,7 @@ export const problems = computed(() => {
   const coversFaults =
     !faults.value.length || reported.some(({ kind }) => kind !== "sync" && kind !== "doctor");
   if (isStatusCurrent.value && coversFaults) return reported;
-  return [...groupByCause(faults.value), ...reported.filter(({ kind }) => kind === "doctor")];
+  return [...groupByCause(rootFaults(faults.value)), ...reported.filter(({ kind }) => kind === "doctor")];
 });
 
 /** Return a fault for each host that the user can see and that did not report its health. */

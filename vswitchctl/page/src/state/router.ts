@@ -19,7 +19,6 @@ export type ObjectKind =
   | "group"
   | "portgroup"
   | "qos"
-  | "mirror"
   | "tenant"
   | "topology";
 

@@ -1,0 +1,121 @@
+/** Decides which health checks belong to an object, and sums them up in one word. */
+
+import { computed } from "@preact/signals";
+import { faults, healthState, rootFaults, worstHealth, type HealthCheck } from "../state/health";
+import { healthChecks, hosts } from "../state/inventory";
+import { idOf, isEndpoint, neighborsOf, nodeIdOf, type MapNode } from "./nodes";
+
+export interface ObjectHealth {
+  state: string;
+  checks: HealthCheck[];
+  /** The faults of other objects through which the traffic of this object may pass. */
+  risks: HealthCheck[];
+}
+
+/** All checks. The faults are polled more often than the other checks, and so they override them. */
+export const allChecks = computed(() => {
+  const key = ({ host, topology, entity, kind, name }: HealthCheck) =>
+    [host, topology, entity, kind, name].join();
+  const faultKeys = new Set(faults.value.map(key));
+  const others = healthChecks.data.value?.filter(
+    (check) => !worstHealth([check]) && !faultKeys.has(key(check)),
+  );
+  return [...faults.value, ...(others ?? [])];
+});
+
+const checksByNode = computed(() => Map.groupBy(allChecks.value, nodeIdOf));
+const checksByHost = computed(() => Map.groupBy(allChecks.value, (check) => check.host));
+const checksByEntity = computed(() =>
+  Map.groupBy(allChecks.value, (check) => `${check.topology}/${check.entity}`),
+);
+const rootFaultsByHost = computed(() => Map.groupBy(rootFaults(faults.value), (fault) => fault.host));
+
+function affectsWholeHost(check: HealthCheck): boolean {
+  return check.kind === "host" || (check.kind === "switch" && !check.entity);
+}
+
+export function summarize(checks: HealthCheck[], risks: HealthCheck[] = []): ObjectHealth {
+  const isKnown = healthState.value === "known" && healthChecks.data.value;
+  const calmState = ["unchecked", "ok", "inactive"].find((state) =>
+    checks.some(({ health }) => health === state),
+  );
+  const state =
+    worstHealth(checks) ||
+    (risks.length
+      ? "at risk"
+      : isKnown
+        ? (calmState ?? "no fault")
+        : healthState.value === "failed"
+          ? "unknown"
+          : "");
+  return { state, checks, risks };
+}
+
+/** Summarize an object that still works in part if one of its components is down. */
+function summarizeComposite(checks: HealthCheck[]): ObjectHealth {
+  const health = summarize(checks);
+  return health.state === "down" ? { ...health, state: "degraded" } : health;
+}
+
+function mayAffect(fault: HealthCheck, node: MapNode): boolean {
+  if (fault.topology !== node.topology) return false;
+  if (["uplink", "bond", "vlan", "tunnel"].includes(fault.kind)) {
+    return !fault.networks.length || fault.networks.some((network) => node.networks.includes(network));
+  }
+  const services = node.attachments.flatMap(({ network, router }) => [
+    `networks/${network}`,
+    `routers/${router}`,
+  ]);
+  return ["dhcp", "gateway", "next-hop", "nat"].includes(fault.kind) && services.includes(fault.entity);
+}
+
+export function healthOfNode(node: MapNode): ObjectHealth {
+  const checksOf = (owner: MapNode) => checksByNode.value.get(idOf(owner)) ?? [];
+  if (node.kind === "lan") return summarizeComposite([node, ...neighborsOf(node)].flatMap(checksOf));
+  if (node.kind === "overlay") {
+    const hostNames = new Set(neighborsOf(node).map((bridge) => bridge.host));
+    // The name of a tunnel is its peer, or "SWITCH to PEER" if the tunnel starts at a remote switch.
+    const isInside = ({ name }: HealthCheck) =>
+      !name || name.split(" to ").every((end) => hostNames.has(end));
+    return summarizeComposite(
+      allChecks.value.filter(
+        (check) => check.kind === "tunnel" && check.topology === node.topology && isInside(check),
+      ),
+    );
+  }
+  const hostChecks = (checksByHost.value.get(node.host) ?? []).filter(
+    (check) =>
+      affectsWholeHost(check) &&
+      (check.health === "down" || (node.kind === "bridge" && check.kind === "switch")),
+  );
+  const risks = isEndpoint(node)
+    ? rootFaultsByHost.value.get(node.host)?.filter((fault) => mayAffect(fault, node))
+    : [];
+  return summarize([...hostChecks, ...checksOf(node)], risks);
+}
+
+export function healthOfHost(name: string): ObjectHealth {
+  const checks = (checksByHost.value.get(name) ?? []).filter((check) => !check.kind.startsWith("vm-"));
+  // If another host is down, this host reports a dead tunnel to it. That is not a fault of this host.
+  const ownFaults = rootFaultsByHost.value.get(name) ?? [];
+  const ownChecks = checks.filter((check) => affectsWholeHost(check) || ownFaults.includes(check));
+  const isDown = worstHealth(checks.filter(affectsWholeHost)) === "down";
+  const isReachable = hosts.data.value?.some((host) => host.name === name && host.reachable);
+  return {
+    state: isDown ? "down" : isReachable ? summarizeComposite(ownChecks).state : "unknown",
+    checks,
+    risks: [],
+  };
+}
+
+/** Return the health of a network or a router. A network includes the uplinks that carry it. */
+export function healthOfEntity({ topology, entity }: { topology: string; entity: string }): ObjectHealth {
+  const risks = faults.value.filter(
+    (fault) =>
+      fault.topology === topology &&
+      fault.entity !== entity &&
+      fault.networks.some((network) => entity === `networks/${network}`),
+  );
+  const health = summarizeComposite(checksByEntity.value.get(`${topology}/${entity}`) ?? []);
+  return risks.length && !worstHealth(health.checks) ? summarize(health.checks, risks) : { ...health, risks };
+}

@@ -1,0 +1,138 @@
+/** Joins the nodes of the topologies with their interfaces, their libvirt domains and their traffic. */
+
+import { computed } from "@preact/signals";
+import type { Schemas } from "../api/client";
+import { compareNames } from "../format";
+import { interfaces, networkMap, portRates, vms } from "../state/inventory";
+import type { ObjectRef } from "../state/router";
+
+export type MapNode = Schemas["MapNode"];
+type Domain = Schemas["VmView"];
+
+const KIND_TITLES: Record<string, string> = {
+  vm: "VM",
+  domain: "VM",
+  lan: "LAN",
+  tun: "TUN device",
+  "linux-bridge": "Linux bridge",
+  acl: "ACL",
+  portgroup: "Port group",
+  qos: "QoS profile",
+};
+
+const ENTITY_KINDS: Record<string, ObjectRef["kind"] | undefined> = {
+  nodes: "node",
+  interfaces: "node",
+  hosts: "host",
+  networks: "network",
+  routers: "router",
+  acls: "acl",
+  groups: "group",
+  portgroups: "portgroup",
+  qos: "qos",
+};
+
+export function kindTitle(kind: string): string {
+  return KIND_TITLES[kind] ?? kind.charAt(0).toUpperCase() + kind.slice(1);
+}
+
+export function idOf({ topology, name }: { topology: string; name: string }): string {
+  return `${topology}/${name}`;
+}
+
+/** Return the object that an entity such as "interfaces/web1:eth0" belongs to. */
+export function objectOf({ topology, entity }: { topology: string; entity: string }): ObjectRef | undefined {
+  const [, section, name] = /^(\w+)\/(.+)/.exec(entity) ?? [];
+  const kind = ENTITY_KINDS[section];
+  return kind && { kind, topology, name: kind === "node" ? name.split(":")[0] : name };
+}
+
+/** Return the ID of the node that an entity belongs to, or "". */
+export function nodeIdOf(subject: { topology: string; entity: string }): string {
+  const object = objectOf(subject);
+  return object?.kind === "node" ? idOf(object) : "";
+}
+
+export function isEndpoint(node: MapNode): boolean {
+  return ["vm", "namespace", "tun"].includes(node.kind);
+}
+
+export const nodes = computed(() =>
+  (networkMap.data.value?.nodes ?? []).toSorted((a, b) => compareNames(a.name, b.name)),
+);
+export const nodesById = computed(() => new Map(nodes.value.map((node) => [idOf(node), node])));
+
+/** The links of each node, with the ID of the node at the other end. */
+const linksByNode = computed(() => {
+  const ends = (networkMap.data.value?.links ?? []).flatMap((link) => {
+    const [a, b] = [link.a, link.b].map((name) => `${link.topology}/${name}`);
+    return [
+      { link, near: a, far: b },
+      { link, near: b, far: a },
+    ];
+  });
+  return Map.groupBy(ends, (end) => end.near);
+});
+
+export function neighborsOf(node: MapNode): MapNode[] {
+  const ids = new Set(linksByNode.value.get(idOf(node))?.map((end) => end.far));
+  return [...ids].flatMap((id) => nodesById.value.get(id) ?? []);
+}
+
+const interfacesByNode = computed(() => Map.groupBy(interfaces.data.value ?? [], nodeIdOf));
+
+export function interfacesOf(node: MapNode): Schemas["InterfaceView"][] {
+  return interfacesByNode.value.get(idOf(node)) ?? [];
+}
+
+/** The domains, with the running ones last. A VM can be defined on several hosts, and the last entry counts. */
+const domains = computed(() =>
+  (vms.data.value ?? []).toSorted((a, b) => Number(a.state === "running") - Number(b.state === "running")),
+);
+const domainsByNode = computed(
+  () =>
+    new Map(domains.value.flatMap((domain) => domain.nics.map((nic) => [nodeIdOf(nic), domain] as const))),
+);
+export const domainsByUuid = computed(() => new Map(domains.value.map((domain) => [domain.uuid, domain])));
+
+export function domainOf(node: MapNode): Domain | undefined {
+  return domainsByNode.value.get(idOf(node));
+}
+
+/** The libvirt domains that have no NIC in any topology. */
+export const unmanagedDomains = computed(() =>
+  [...domainsByUuid.value.values()].filter((domain) => !domain.nics.some(nodeIdOf)),
+);
+
+const ratesByEntity = computed(() =>
+  Map.groupBy(portRates.data.value ?? [], (port) => `${port.topology}/${port.entity}`),
+);
+
+export interface Rates {
+  sent: number;
+  received: number;
+}
+
+/** Return the bytes per second of some nodes, or undefined if their ports have no counters. */
+export function ratesOf(someNodes: MapNode[]): Rates | undefined {
+  const links = someNodes.flatMap((node) => linksByNode.value.get(idOf(node)) ?? []);
+  return sumRates(links.map(({ link }) => link));
+}
+
+export function ratesOfInterfaces(members: Schemas["InterfaceView"][]): Rates | undefined {
+  return sumRates(
+    members.map(({ topology, name, linked_to }) => ({ topology, name: [name, linked_to].sort().join("--") })),
+  );
+}
+
+function sumRates(links: { topology: string; name: string }[]): Rates | undefined {
+  const ports = links.flatMap(
+    ({ topology, name }) => ratesByEntity.value.get(`${topology}/links/${name}`) ?? [],
+  );
+  if (!ports.length) return undefined;
+  // The switch receives what a node sends.
+  return {
+    sent: ports.reduce((sum, port) => sum + port.rx_bytes_per_second, 0),
+    received: ports.reduce((sum, port) => sum + port.tx_bytes_per_second, 0),
+  };
+}

@@ -1,0 +1,270 @@
+/** The lists and the detail views of networks, addresses, port groups and QoS profiles. */
+
+import type { Schemas } from "../api/client";
+import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
+import { formatNumber } from "../format";
+import { healthOfEntity } from "../objects/health";
+import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
+import { addresses, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
+import { AuditNotice, RulesCard } from "./acls";
+import {
+  hostColumn,
+  InterfaceLink,
+  linkColumn,
+  nameColumn,
+  sourceColumn,
+  stateColumn,
+  syncColumn,
+  tenantColumn,
+  topologyColumn,
+} from "./columns";
+import { Detail, detailView, TabbedView, TableCard } from "./frames";
+import { aclColumn, EndpointsCard, findInterfaces, InterfacesCard } from "./node_tables";
+
+const networkColumn = linkColumn<{ topology: string; network: string }>(
+  "Network",
+  "network",
+  (row) => row.network,
+);
+const interfaceCountColumn: Column<{ interfaces: string[] }> = {
+  title: "Interfaces",
+  value: (row) => row.interfaces.length,
+  numeric: true,
+};
+
+export const NETWORK_COLUMNS: Column<Schemas["NetworkView"]>[] = [
+  nameColumn("network"),
+  stateColumn("Health", (network) => healthOfEntity(network).state),
+  tenantColumn,
+  { title: "Subnets", value: (network) => network.subnets.join(", "), width: 2 },
+  { title: "Internal VLAN", value: (network) => network.tag, width: 1.1 },
+  linkColumn("Router", "router", (network) => network.routers),
+  { title: "DHCP", value: (network) => (network.dhcp ? "on" : "off"), width: 0.7 },
+  { title: "Interfaces", value: (network) => network.endpoints, numeric: true },
+  syncColumn,
+  topologyColumn,
+];
+
+const SUBNET_COLUMNS: Column<Schemas["SubnetView"]>[] = [
+  { title: "Subnet", value: (row) => row.subnet, width: 1.6 },
+  networkColumn,
+  tenantColumn,
+  { title: "Ranges", value: (row) => row.ranges.join(", "), width: 2 },
+  { title: "In use", value: (row) => row.used, numeric: true },
+  {
+    title: "Free",
+    value: (row) => row.free,
+    render: ({ free }) => (free > 1e9 ? "over a billion" : formatNumber(free)),
+    numeric: true,
+    width: 1.2,
+  },
+  {
+    title: "Usage",
+    value: (row) => Math.round((100 * row.used) / (row.used + row.free || 1)),
+    render: ({ used, free }) => (
+      <span class="bar">
+        <span class={free ? "info" : "warn"} style={{ width: `${(100 * used) / (used + free || 1)}%` }} />
+      </span>
+    ),
+    width: 1.5,
+  },
+];
+
+const ADDRESS_COLUMNS: Column<Schemas["AddressView"]>[] = [
+  { title: "Address", value: (row) => row.address, width: 1.8 },
+  networkColumn,
+  { title: "Use", value: (row) => row.kind },
+  {
+    title: "Holder",
+    value: (row) => row.holder,
+    render: (row) =>
+      ["vm", "namespace"].includes(row.kind) ? (
+        <InterfaceLink topology={row.topology} name={row.holder} />
+      ) : (
+        row.holder
+      ),
+    width: 2,
+  },
+  { title: "MAC address", value: (row) => row.mac, width: 1.5 },
+  hostColumn,
+  sourceColumn,
+];
+
+const PORT_GROUP_COLUMNS: Column<Schemas["PortGroupView"]>[] = [
+  nameColumn("portgroup"),
+  networkColumn,
+  tenantColumn,
+  aclColumn(
+    (row) => row.policy.acls ?? [],
+    (row) => row.policy.audit,
+  ),
+  linkColumn("QoS", "qos", (row) => row.policy.qos ?? []),
+  interfaceCountColumn,
+  sourceColumn,
+];
+
+/** Return the settings of a QoS profile with the keys that the topology file uses. */
+function settingsOf(profile: object): [string, string][] {
+  return Object.entries(profile)
+    .filter(([key, value]) => value !== null && key !== "description")
+    .map(([key, value]) => [
+      key,
+      typeof value === "object"
+        ? settingsOf(value)
+            .map((pair) => pair.join(" "))
+            .join(", ")
+        : String(value),
+    ]);
+}
+
+const QOS_COLUMNS: Column<Schemas["QosView"]>[] = [
+  nameColumn("qos"),
+  {
+    title: "Settings",
+    value: (row) =>
+      settingsOf(row.profile)
+        .map((pair) => pair.join(": "))
+        .join("; "),
+    width: 4,
+  },
+  interfaceCountColumn,
+  sourceColumn,
+];
+
+const TABS = {
+  Networks: () => (
+    <Table
+      label="Networks"
+      rows={networks.data.value}
+      columns={NETWORK_COLUMNS}
+      rowKey={idOf}
+      empty="No topology declares a network."
+      fill
+    />
+  ),
+  Subnets: () => (
+    <Table
+      label="Subnets"
+      rows={subnets.data.value}
+      columns={SUBNET_COLUMNS}
+      empty="No network has a subnet."
+      fill
+    />
+  ),
+  Addresses: () => (
+    <Table
+      label="Addresses"
+      rows={addresses.data.value}
+      columns={ADDRESS_COLUMNS}
+      empty="No address is in use."
+      fill
+    />
+  ),
+  "Port groups": () => (
+    <Table
+      label="Port groups"
+      rows={portGroups.data.value}
+      columns={PORT_GROUP_COLUMNS}
+      empty="No network has a port group."
+      fill
+    />
+  ),
+  QoS: () => (
+    <Table
+      label="QoS profiles"
+      rows={qosProfiles.data.value}
+      columns={QOS_COLUMNS}
+      empty="No topology declares a QoS profile."
+      fill
+    />
+  ),
+};
+
+export const NetworksView = () => <TabbedView title="Networks" tabs={TABS} />;
+
+export const NetworkDetail = detailView(
+  () => networks.data.value,
+  ({ object: network }) => {
+    const { topology, name } = network;
+    const isInside = (row: { topology: string; network: string }) =>
+      row.topology === topology && row.network === name;
+    const members = findInterfaces(topology, isInside);
+    const facts: Fact[] = [
+      ["Subnets", network.subnets.join(", ")],
+      ["Gateway", network.gateway.join(", ")],
+      ["Router", objectLinks("router", topology, network.routers)],
+      ["Internal VLAN", network.tag],
+      ["MTU", network.mtu],
+      ["DHCP and DNS", network.dhcp ? `on, with the domain ${network.dhcp}` : "off"],
+      ["ACLs in use", objectLinks("acl", topology, [...new Set(members.flatMap((member) => member.acls))])],
+    ];
+    return (
+      <Detail
+        kind="network"
+        object={network}
+        facts={facts}
+        health={healthOfEntity(network)}
+        rates={ratesOfInterfaces(members)}
+        notices={<AuditNotice members={members} />}
+      >
+        <TableCard label="Subnets" rows={subnets.data.value?.filter(isInside)} columns={SUBNET_COLUMNS} />
+        <EndpointsCard
+          nodes={nodes.value.filter((node) => node.topology === topology && node.networks.includes(name))}
+        />
+        <TableCard
+          label="Port groups"
+          rows={portGroups.data.value?.filter(isInside)}
+          columns={PORT_GROUP_COLUMNS}
+        />
+        <TableCard
+          label="Addresses"
+          rows={addresses.data.value?.filter(isInside)}
+          columns={ADDRESS_COLUMNS}
+        />
+      </Detail>
+    );
+  },
+);
+
+export const PortGroupDetail = detailView(
+  () => portGroups.data.value,
+  ({ object: group }) => {
+    const { topology, policy } = group;
+    const members = findInterfaces(topology, ({ name }) => group.interfaces.includes(name));
+    return (
+      <Detail
+        kind="portgroup"
+        object={group}
+        rates={ratesOfInterfaces(members)}
+        notices={<AuditNotice members={members} />}
+        facts={[
+          ["Network", <ObjectLink kind="network" topology={topology} name={group.network} />],
+          ["Port security", policy.port_security === false ? "off" : "on"],
+          ["Audit mode", policy.audit && "on"],
+          ["Mirrored to", policy.mirror && <InterfaceLink topology={topology} name={policy.mirror.to} />],
+          ["QoS", policy.qos && <ObjectLink kind="qos" topology={topology} name={policy.qos} />],
+        ]}
+      >
+        <RulesCard topology={topology} names={policy.acls ?? []} />
+        <InterfacesCard rows={members} />
+      </Detail>
+    );
+  },
+);
+
+export const QosDetail = detailView(
+  () => qosProfiles.data.value,
+  ({ object }) => {
+    const members = findInterfaces(object.topology, ({ qos }) => qos === object.name);
+    return (
+      <Detail
+        kind="qos"
+        object={object}
+        facts={settingsOf(object.profile)}
+        rates={ratesOfInterfaces(members)}
+      >
+        <InterfacesCard rows={members} />
+      </Detail>
+    );
+  },
+);
