@@ -16,7 +16,7 @@ import pytest
 
 from tests.support.api.served_api import served_api
 from tests.support.paths import ROOT
-from vswitchctl.page.graph_library import SCRIPT_NAME, VENDOR_DIRECTORY
+from vswitchctl.page.bundle import STATIC_DIRECTORY
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -27,12 +27,12 @@ SOURCE_DIRECTORIES = ("vswitchctl", "openflow_apps", "topologies")
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a git repository with the present source. Like the real one, it lacks the graph library."""
+    """Return a git repository with the present source. Like the real one, it lacks the built web UI."""
     directory = tmp_path_factory.mktemp("repository")
     for name in SOURCES:
         shutil.copy(ROOT / name, directory)
     for name in SOURCE_DIRECTORIES:
-        shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "vendor"))
+        shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "static"))
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@localhost")
     for arguments in (("init", "-q"), ("add", "."), ("commit", "-q", "-m", "Add the source")):
         subprocess.run([*git, *arguments], cwd=directory, check=True)
@@ -72,19 +72,19 @@ class Installation:
 
     def assert_serves_the_web_ui(self) -> None:
         environment = {**os.environ, "PYTHONPATH": str(self.directory)}
-        # The test would pass with the checkout's library if the command did not run from the installation.
-        assert (self.directory / "vswitchctl/page/static/vendor" / SCRIPT_NAME).is_file()
+        # The test would pass with the checkout's web UI if the command did not run from the installation.
+        assert (self.directory / "vswitchctl/page/static/licenses.txt").is_file()
         with served_api() as api:
             command = [self.command, "--socket", api.socket, "ui", "--no-browser"]
             with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as ui:
                 try:
                     url = ui.stdout.readline().partition("#")[0]
                     page = httpx.get(url, trust_env=False, timeout=60)
-                    library = httpx.get(f"{url}vendor/{SCRIPT_NAME}", trust_env=False, timeout=60)
+                    script = httpx.get(f"{url}main.js", trust_env=False, timeout=60)
                 finally:
                     ui.terminate()
         assert page.status_code == 200 and "main.js" in page.text
-        assert library.content == (VENDOR_DIRECTORY / SCRIPT_NAME).read_bytes()
+        assert script.content == (STATIC_DIRECTORY / "main.js").read_bytes()
 
 
 def test_an_installation_from_a_git_url_has_the_web_ui(repository: Path, tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from vswitchctl.time_scale import scaled
 CHROMIUM = "/usr/bin/chromium"
 AXE_SCRIPT = ROOT / "build/page/node_modules/axe-core/axe.min.js"
 TIMEOUT_MS = scaled(30) * 1000
+RECOVERY_TIMEOUT_MS = scaled(120) * 1000
 
 FAILED_REQUEST = "Failed to load resource"
 """The message that Chromium itself logs for a request that fails or that has an error status."""
@@ -91,6 +92,18 @@ def rows(page: Page | Locator, label: str) -> Locator:
 
 def card(page: Page, title: str) -> Locator:
     return page.get_by_role("region", name=title, exact=True)
+
+
+def open_object(page: Page, name: str) -> None:
+    """Search for an object, and open its detail view."""
+    page.locator("#search").fill(name)
+    page.locator("#search").press("Enter")
+    expect(page.locator("h1")).to_have_text(name)
+
+
+def expect_no_problem(page: Page) -> None:
+    """Wait until the header reports no problem. A lab may have warnings, such as an unsynchronized clock."""
+    expect(page.locator("#health:is(.ok, .warn)")).to_be_visible(timeout=RECOVERY_TIMEOUT_MS)
 
 
 def assert_accessible(page: Page) -> None:

@@ -9,7 +9,8 @@ man -w vswitchctl-apply vswitchctl.conf >/dev/null
 # The package contains the manual, with every page that the installed code refers to.
 pages=$(grep -rhoE --include='*.py' 'docs/[a-z/-]+\.md' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl)
 for page in docs/README.md topologies/site.yaml $pages; do test -s "/usr/share/doc/vswitchctl/$page"; done
-test -e /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/page/static/vendor/cytoscape.js
+test -s /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/page/static/main.js
+grep -q '^==== preact ' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/page/static/licenses.txt
 vswitchctl apply "$example" --yes | tail -n 1
 vswitchctl verify two-tenants --probe | tail -n 1
 ip netns exec red-web1 ping -i 0.01 -W 1 10.1.0.13 >/tmp/ping &

@@ -11,14 +11,9 @@ import pytest
 from tests.support.api.served_api import served_api
 from tests.support.api.served_tls import served_tls
 from vswitchctl.page import files
+from vswitchctl.page.bundle import CHECKSUM_NAME
 from vswitchctl.page.files import STATIC
 from vswitchctl.page.local import local_page
-
-
-@pytest.fixture(autouse=True)
-def built(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As after scripts/page, which no checkout has run by itself."""
-    monkeypatch.setattr(files, "is_built", lambda: True)
 
 
 def test_files_need_no_token_and_data_does() -> None:
@@ -37,18 +32,9 @@ def test_files_need_no_token_and_data_does() -> None:
             assert http.get(origin.join("/api/v1/map")).status_code == 401
 
 
-def test_every_script_that_the_page_names_is_there() -> None:
-    found = files.page_files()
-    page = found["index.html"].plain.decode()
-    for name in ("index.html", "page.css", "main.js", "icon.svg"):
-        assert name in found
-    for name, file in found.items():
-        for line in file.plain.decode().splitlines():
-            if line.startswith("import ") and name.count("/") == 0:
-                imported = line.partition('"./')[2].partition('"')[0]
-                assert imported in found or imported == "vendor/cytoscape.js", f"{name}: {imported}"
-                # Asked for with the page itself: a browser would find them one after the other.
-                assert f'href="{imported}"' in page or f'src="{imported}"' in page, imported
+def test_every_built_file_is_served() -> None:
+    built_names = {path.name for path in STATIC.iterdir()} - {CHECKSUM_NAME}
+    assert set(files.page_files()) == built_names >= {"index.html", "main.css", "main.js", "icon.svg"}
 
 
 Get = Callable[..., httpx.Response]
