@@ -84,7 +84,7 @@ _NEIGHBOUR = {
 }
 
 
-def _drop_forged_packets(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[Flow]:
+def drop_forged_packets(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[Flow]:
     for network in networks:
         if network.tag in guard.exempt:
             continue
@@ -109,7 +109,7 @@ class Underlay:
             if switch_port.native is not None:
                 yield _NATIVE(cookie(switch_port.owner), port=switch_port.ofport, to=switch_port.native)
         if switch.tunnel_guard is not None:
-            yield from _drop_forged_packets(switch.networks, switch.tunnel_guard)
+            yield from drop_forged_packets(switch.networks, switch.tunnel_guard)
         if switch.underlay is None:
             return
         mark, (port, versions, udp_ports) = cookie(switch.owner), switch.underlay

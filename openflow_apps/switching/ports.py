@@ -158,7 +158,7 @@ def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) 
     return TemplateSet(_classify_template(tagged, learn, flood, after), output_template)
 
 
-def _table_after_classify(port: SwitchPort) -> Table:
+def table_after_classify(port: SwitchPort) -> Table:
     """Return the OpenFlow table that handles a port's incoming frames after VLAN classification.
 
     Frames from another bridge skip port security and ARP suppression, because the sender's bridge has already
@@ -191,7 +191,7 @@ def _bpdu_flow(port: SwitchPort) -> Flow:
     untagged = next((membership for membership in port.memberships if membership.vid is None), None)
     if untagged is None:
         return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
-    template = _CLASSIFY_BPDU[untagged.learn, _table_after_classify(port)]
+    template = _CLASSIFY_BPDU[untagged.learn, table_after_classify(port)]
     return template(mark, port=port.ofport, learned=learned, network=untagged.tag)
 
 
@@ -199,7 +199,7 @@ def port_flows(port: SwitchPort) -> Iterator[Entry]:
     if port.vlan is not None:
         yield from _vlan_interface_flows(port, port.vlan)
     mark = cookie(port.owner)
-    next_table = _table_after_classify(port)
+    next_table = table_after_classify(port)
     if port.native is not None:
         yield _CLASSIFY_UNDERLAY(mark, port=port.ofport)
     elif port.outside:

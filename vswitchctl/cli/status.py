@@ -29,6 +29,7 @@ LABELS: Final = {
     "bond": "Bonds",
     "vlan": "VLANs",
     "tunnel": "Tunnels",
+    "mirror": "mirrors",
     "gateway": "Gateways",
     "next-hop": "Next hops",
     "nat": "NAT pools",

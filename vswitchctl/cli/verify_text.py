@@ -261,7 +261,9 @@ def isolation_line(one: IsolationView) -> str:
     if one.status == "declared":
         routers = ", ".join(one.routers) + (f" ({one.line})" if one.line else "")
         noun = "router" if len(one.routers) == 1 else "routers"
-        return f"tenants {one.tenant} and {one.other} are connected by {noun} {routers}"
+        routed = f"tenants {one.tenant} and {one.other} are connected by {noun} {routers}"
+        mirrored = f"tenant {one.other} can read traffic of tenant {one.tenant}: {'; '.join(one.mirrors)}"
+        return "; ".join(text for text, causes in ((routed, one.routers), (mirrored, one.mirrors)) if causes)
     if one.status == "unproven" and one.exposed:
         return (
             f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because packets "

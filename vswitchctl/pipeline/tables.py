@@ -114,11 +114,12 @@ table in the current stage.
 CLASSIFY = Table(
     0,
     "classify",
-    matches=frozenset({"in_port", "vlan_vid", "tun_id", "dl_src", "dl_dst", "dl_type"}),
+    matches=frozenset({"in_port", "vlan_vid", "tun_id", "dl_src", "dl_dst", "dl_type"})
+    | {"arp_op", "nw_proto", "icmpv6_type"},
     sets=frozenset({"network", "learn", "no_flood", "vlan_vid", "mesh", "output", "learn:bpdus"})
     | {"dl_src", "dl_dst", "controller"},
     next=frozenset({"underlay", "bond", "lan_from", "port_security", "arp_nd", "qos_from", "ct_from"})
-    | {"source_address"},
+    | {"source_address", "mirror_from", "mirror_reply"},
     purpose=(
         "Selects the packet's network from the ingress port and the VLAN tag, or from the tunnel ID. "
         "Removes the VLAN tag."
@@ -641,7 +642,7 @@ OUTPUT = Table(
     "output",
     matches=frozenset({"network", "out_port", "mesh", "dl_dst", "dl_type", "nw_proto", "udp_dst"}),
     sets=frozenset({"output", "vlan_vid", "tun_id"}),
-    next=frozenset({"lan_to"}),
+    next=frozenset({"lan_to", "mirror_to", "mirror_once"}),
     purpose="Adds the VLAN tag or the tunnel ID if the output port needs one, and sends the packet.",
 )
 LAN_TO = Table(
@@ -665,6 +666,41 @@ PUNT = Table(
     ),
 )
 
+_COPY = frozenset({"in_port", "queue", "network", "out_port"})
+MIRROR_FROM = Table(
+    130,
+    "mirror_from",
+    matches=frozenset({"in_port", "network"}),
+    sets=_COPY,
+    next=frozenset({"output"}),
+    purpose="Copies the packets that a mirrored interface sends, and forwards the copies from other bridges.",
+)
+MIRROR_REPLY = Table(
+    131,
+    "mirror_reply",
+    matches=_ICMPV6 | {"in_port", "arp_op"},
+    sets=_COPY,
+    next=frozenset({"output"}),
+    purpose="Copies the replies that ARP and ND suppression sends to a mirrored interface.",
+)
+MIRROR_TO = Table(
+    132,
+    "mirror_to",
+    matches=frozenset({"in_port", "out_port"}),
+    sets=frozenset({"out_port"}),
+    next=frozenset({"mirror_once"}),
+    purpose="Selects the sensor for a packet that a mirrored interface receives.",
+)
+MIRROR_ONCE = Table(
+    133,
+    "mirror_once",
+    matches=frozenset({"out_port", "network", "dl_src", "dl_type", "nw_src", "ipv6_src"}),
+    sets=_COPY,
+    next=frozenset({"output"}),
+    purpose="Copies a received packet, unless the sensor already got a copy from the sender's mirror.",
+)
+MIRROR_TABLES = MIRROR_FROM, MIRROR_REPLY, MIRROR_TO, MIRROR_ONCE
+
 TABLES: tuple[Table, ...] = (
     *(CLASSIFY, UNDERLAY, BOND, LAN_FROM, PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS),
     *(ARP_ND, ND_ANSWER),
@@ -677,6 +713,7 @@ TABLES: tuple[Table, ...] = (
     *(NEXT_HOP, NEXT_HOP_LEARNED, NEXT_HOP_KNOWN, NAT_OUT),
     *(CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO),
     *(QOS_TO, QOS_TO_PACKETS, OUTPUT, LAN_TO, PUNT),
+    *MIRROR_TABLES,
 )
 
 BY_ID: dict[int, Table] = {table.id: table for table in TABLES}

@@ -9,7 +9,8 @@ import re
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from vswitchctl.pipeline.tables import PUNT
+from vswitchctl.pipeline.cookies import is_ours
+from vswitchctl.pipeline.tables import MIRROR_TABLES, PUNT
 
 _RULE = re.compile(r"^( *)(\d+)\. (?:(No match)\.|(?:(.*), )?priority (\d+)(?:, cookie (0x[0-9a-f]+))?)")
 _BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
@@ -26,6 +27,7 @@ _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for
 
 See xlate_actions in ofproto-dpif-xlate.c.
 """
+_MIRROR_TABLE_IDS = frozenset(table.id for table in MIRROR_TABLES)
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
 
 
@@ -133,6 +135,7 @@ class _TraceParser:
     long: bool = False
     measured: LengthCheck | None = None
     punt_column: int | None = None
+    mirror_column: int | None = None
 
     def line(self, line: str) -> None:
         text = line.strip()
@@ -143,13 +146,29 @@ class _TraceParser:
             self._enter(len(bridge[1]), bridge[2])
         elif self.levels and text.strip("-"):
             self._leave(indent)
-            if rule := _RULE.match(line):
+            rule = _RULE.match(line)
+            if self._is_mirrored_copy(rule, indent):
+                return
+            if rule:
                 self._rule(rule)
             elif text.startswith(">>"):
                 if "skipping output" in text and self.outputs:
                     self.outputs.pop()
             else:
                 self._action(text, indent)
+
+    def _is_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> bool:
+        """Check whether a trace line is about a copy for a declared sensor, and not about the packet itself.
+
+        A table that a flow's last action visits is not indented further (oftrace_node_print_details in
+        ofproto-dpif-trace.c). A foreign flow is never skipped, because it could send the copy anywhere.
+        """
+        column = self.mirror_column
+        if rule and not rule[3] and not is_ours(int(rule[6] or "0", 16)):
+            self.mirror_column = None
+        elif column is None or indent < column or (indent == column and not rule):
+            self.mirror_column = indent if rule and int(rule[2]) in _MIRROR_TABLE_IDS else None
+        return self.mirror_column is not None
 
     def _is_in_punt_table(self, line: str, indent: int) -> bool:
         """Check whether a trace line is from the `punt` table, which only copies packets to the daemon."""

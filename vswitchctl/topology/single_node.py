@@ -33,6 +33,7 @@ from vswitchctl.topology.change_set import (
 from vswitchctl.topology.checks.automatic_addresses import check_assigned_address_conflicts
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.queries.mirrors import find_nodes_for_mirror_checks
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.topology.validate import issues
 
@@ -116,6 +117,7 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
     The error locations refer to the changed topology.
     """
     names = _find_nodes_sharing_addresses(before, after, name) | _related_by_keys(after, name)
+    names |= find_nodes_for_mirror_checks(after)
     former, part = reduce_to_endpoints(before, names), reduce_to_endpoints(after, names)
     errors = list(_errors(part, after, name))
     former_errors = {key for key, _ in _errors(former, before, name)} if errors else set()

@@ -229,6 +229,8 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
         # again. What was translated (NAT) goes back to its router. Nothing else leads back.
         back = {
             "flood": "flood",
+            # A mirrored copy leaves through table output, but in the sensor's network.
+            **dict.fromkeys(("mirror_from", "mirror_reply", "mirror_once"), "output"),
             "gateway": "gateway",  # An ARP packet is looked up again after its sender is learned.
             "unknown_storm": "flood",
             "acl_from": "acl_set_from",

@@ -15,6 +15,7 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "bond": ("switch", "bonds"),
     "vlan": ("paths", "VLANs"),
     "tunnel": ("paths", "tunnels"),
+    "mirror": ("paths", "paths to sensors"),
     "gateway": ("paths", "gateways"),
     "next-hop": ("paths", "next hops"),
     "nat": ("switch", "ports of NAT"),

@@ -8,6 +8,7 @@ from typing import Final
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
 from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, Uplink, Vm
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
+from vswitchctl.topology.queries.mirrors import list_declared_mirrors
 
 MAX_NAMES: Final = 5
 """The maximum number of names, such as uplink names, in one message of a `verify` report.
@@ -99,6 +100,11 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
             "security apply between them: {}."
         ),
         [f"nodes/{name}" for name, node in nodes if type(node) is LinuxBridge],
+    )
+    yield (
+        "mirror",
+        "These sensors are trusted with the traffic that is mirrored to them. The copies are not traced: {}.",
+        sorted({f"interfaces/{source.mirror.to}" for source in list_declared_mirrors(topology)}),
     )
     yield (
         "dns",

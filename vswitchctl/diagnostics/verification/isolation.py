@@ -15,6 +15,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
 from vswitchctl.topology.queries.routing import networks_of
 
 TenantPair = tuple[str, str]
@@ -108,9 +109,16 @@ class Isolation:
         `exposed` is the number of security problems on the hosts, such as missing packet filters. Isolation
         counts as proven only if this number is 0.
         """
-        return tuple(self._view(*pair, exposed) for pair in self._asked)
+        mirrors = group_cross_tenant_mirrors(self.stored.topology)
+        return tuple(self._view(*pair, exposed, mirrors.get(pair, ())) for pair in self._asked)
 
-    def _view(self, tenant: str, other_tenant: str, exposed: int) -> IsolationView:
+    def _describe_mirror(self, source: MirrorSource) -> str:
+        line = line_of(self.stored, source.entity)
+        return f"{source.summary} ({line})" if line else source.summary
+
+    def _view(
+        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[MirrorSource]
+    ) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
             name
@@ -127,13 +135,14 @@ class Isolation:
                 "false"
                 if counterexample
                 else "declared"
-                if routers
+                if routers or mirrors
                 else "holds"
                 if (followed or not has_endpoints) and not unfollowed and not exposed
                 else "unproven"
             ),
             routers=tuple(routers),
             line=line_of(self.stored, f"routers/{routers[0]}") if routers else None,
+            mirrors=tuple(map(self._describe_mirror, mirrors)),
             traces=followed,
             pairs=len(self._tried.get((tenant, other_tenant), ())),
             lost=unfollowed,

@@ -14,6 +14,7 @@ from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import ClientDhcp
+from vswitchctl.model.document.mirrors import Mirror
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
@@ -58,6 +59,13 @@ class NicSettings(Entity):
 
     A few settings, such as `acls`, differ slightly and are therefore defined in each subclass.
     """
+
+    mirror: Mirror | None = key(
+        None,
+        since="0.8.0",
+        examples=[{"to": "ids:eth1"}],
+        description="Copy the traffic of the NIC to a sensor on any host. Default: no mirror.",
+    )
 
 
 class PortGroup(NicSettings):

@@ -45,6 +45,7 @@ PartKind = Literal[
     "vlan",
     "tunnel",
     "gateway",
+    "mirror",
     "next-hop",
     "nat",
     "forward-target",

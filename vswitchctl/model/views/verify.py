@@ -163,6 +163,13 @@ class IsolationView(View):
             "switch on the path could not be queried."
         ),
     )
+    mirrors: tuple[str, ...] = Field(
+        (),
+        description=(
+            "A description of each declared mirror that copies traffic of `tenant` to a sensor of `other`. "
+            "Like a router, such a mirror gives the status `declared`."
+        ),
+    )
     counterexample: CounterexampleView | None = None
     exposed: int = Field(
         0,

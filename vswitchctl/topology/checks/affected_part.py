@@ -19,6 +19,7 @@ from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.topology import Bridge, Link, Namespace, Node, Topology, Vm
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
 from vswitchctl.topology.queries.dhcp import host_name
+from vswitchctl.topology.queries.mirrors import find_nodes_for_mirror_checks
 
 ORDINARY_KEYS: Final = frozenset(
     (
@@ -106,7 +107,7 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
     changed = [
         index.endpoints[name] for index in (old, new) for name in new.changed if name in index.endpoints
     ]
-    identifiers = set(_list_references(topology))
+    identifiers = set(_list_references(topology)) | find_nodes_for_mirror_checks(topology)
     for endpoint in (*changed, *(new.endpoints[name] for name in required if name in new.endpoints)):
         identifiers |= endpoint.identifiers
     unaffected = {

@@ -57,6 +57,12 @@ def network_mtus(topology: Topology) -> Mapping[str, int]:
     return _compute_path_mtus(topology, _tunnels(topology))
 
 
+def find_tunnel_mtu(topology: Topology) -> int | None:
+    """Return the MTU inside the smallest tunnel, or None if the topology has no tunnels."""
+    tunnels = _tunnels(topology)
+    return None if tunnels is None else tunnels.left
+
+
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
     """Return a function that maps a host or remote switch to the MTUs that it must check when routing.
 

@@ -1,0 +1,157 @@
+"""Observe whether mirrors can deliver. Each host checks its own sensors, and the paths from its sources."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.health.causes import host_causes
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.topology_cache import TopologyCache, is_applied
+from vswitchctl.diagnostics.health.underlay_layout import read_switch
+from vswitchctl.drivers.netlink.link_state import read_link_states
+from vswitchctl.features.mirrors.paths import ADD_TUNNEL, Sensor, find_mtu_problem, locate_sensor
+from vswitchctl.model.document.placement import daemons, is_here, placement
+from vswitchctl.model.state.domains import Domain
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.topology import Vm, split_end
+from vswitchctl.model.views.health import Health, HealthView, switch_cause
+from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.mirrors import MirrorSource, list_mirrored_interfaces
+
+
+class _LocalSensor(NamedTuple):
+    stored: Stored
+    sensor: Sensor
+
+
+def _list_parts(stored: Stored, host: str) -> list[HealthView | _LocalSensor]:
+    """Return the health of the paths that start on this host, and the sensors that this host must observe."""
+    topology = stored.topology
+    sources = list_mirrored_interfaces(topology)
+    if not sources:
+        return []
+    links = wires(topology, stored.failed)
+    local = {node for node, place in daemons(topology).items() if is_here(place, host, stored.home)}
+    by_sensor: dict[str, dict[str, list[MirrorSource]]] = {source.mirror.to: {} for source in sources}
+    for source in sources:
+        if (bridge := links.attached[source.network].get(source.name, "")) in local:
+            by_sensor[source.mirror.to].setdefault(bridge, []).append(source)
+    parts: list[HealthView | _LocalSensor] = []
+    for end, by_bridge in by_sensor.items():
+        if sensor := locate_sensor(topology, links, end):
+            parts += [judge_path(stored, sensor, *entry) for entry in by_bridge.items()]
+            parts += [_LocalSensor(stored, sensor)] if sensor.bridge in local else []
+    return parts
+
+
+def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[MirrorSource]) -> HealthView:
+    """Return the health of the path from a bridge to a sensor. BFD supplies the state of the tunnels."""
+    topology = stored.topology
+    # The report belongs to the bridge, because tenants must not read about the tunnels.
+    view = partial(
+        HealthView, topology=topology.name, entity=f"nodes/{bridge}", kind="mirror", name=sensor.end
+    )
+    cause = f"mirror:{topology.name}/{sensor.end}:{bridge}"
+    fault = partial(view, cause=cause, source=stored.sources.get(sources[0].entity))
+    others = f" and {len(sources) - 1} more" if len(sources) > 1 else ""
+    lost = f"sensor {sensor.end} receives no packets of {sources[0].name}{others}"
+    if not sensor.is_reachable_from(bridge):
+        reason = f"{lost}, because no link or tunnel leads from bridge {bridge} to bridge {sensor.bridge}"
+        return fault(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
+    if tunnel := sensor.find_failed_tunnel(bridge, stored.failed):
+        return fault(
+            health=Health.DOWN,
+            reason=f"{lost}, because the tunnel from bridge {tunnel[0]} to bridge {tunnel[1]} is down",
+            remedy="Repair the tunnel. To find the cause, run: vswitchctl doctor",
+            explained_by=host_causes(placement(topology)[tunnel[1]]),
+        )
+    mtus = network_mtus(topology)
+    for source in sources:
+        if problem := find_mtu_problem(topology, mtus, source, bridge, sensor):
+            return fault(health=Health.DEGRADED, reason=problem[0], remedy=_as_sentence(problem[1]))
+    return view(health=Health.OK)
+
+
+def _as_sentence(text: str) -> str:
+    return f"{text[0].upper()}{text[1:]}."
+
+
+def _find_vm_fault(domain: Domain, mac: str) -> str:
+    """Return why a VM cannot receive on a NIC, or '' if the VM and the NIC are up."""
+    if domain.state != "running":
+        return f"its VM is {domain.state}"
+    for nic in domain.interfaces:
+        if nic.mac == mac and nic.device:
+            if not nic.link_up or read_link_states([nic.device])[nic.device] is not LinkState.UP:
+                return "its link is down"
+            return ""
+    return "its VM does not have this NIC"
+
+
+class MirrorObserver:
+    """Reports the health of the mirrors that start or end on this host."""
+
+    def __init__(self, sources: HealthSources) -> None:
+        self._sources = sources
+        self._parts = TopologyCache(_list_parts)
+
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+        for part in self._parts.items(snapshot):
+            if isinstance(part, HealthView):
+                yield part
+            elif is_applied(part.stored.topology.name, snapshot.intent, snapshot.last_pass):
+                yield self._observe_sensor(snapshot, *part)
+
+    def _observe_sensor(self, snapshot: HealthSnapshot, stored: Stored, sensor: Sensor) -> HealthView:
+        topology, entity = stored.topology, f"interfaces/{sensor.end}"
+        view = partial(
+            HealthView,
+            topology=topology.name,
+            entity=entity,
+            kind="mirror",
+            name=sensor.end,
+            source=stored.sources.get(entity),
+        )
+        node_name, mac = split_end(sensor.end)
+        node, libvirt, fault = topology.nodes[node_name], snapshot.last_pass.domains, ""
+        for domain in libvirt.domains if libvirt else ():
+            if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid):
+                if domain.active and not domain.runs:
+                    return view(
+                        health=Health.INACTIVE, reason=f"sensor {sensor.end} is starting or migrating"
+                    )
+                fault = _find_vm_fault(domain, mac)
+        ovs = read_switch(self._sources.loop, stored, placement(topology)[sensor.bridge])
+        if ovs is None:
+            return view(health=Health.UNCHECKED, reason=f"the port of sensor {sensor.end} cannot be read")
+        behind = self._sources.read_names().behind
+        ports = [
+            key
+            for key, ofport in ovs.ofports.items()
+            if key.bridge == sensor.bridge and behind.get((key.bridge, ofport)) == sensor.end
+        ]
+        if not fault and not ports:
+            fault = "it is not connected to its bridge"
+        if not fault and any(key in ovs.down for key in ports):
+            fault = "its link is down"
+        if not fault:
+            return view(health=Health.OK)
+        return view(
+            health=Health.DOWN,
+            reason=f"sensor {sensor.end} on {snapshot.host} receives no mirrored packets, because {fault}",
+            remedy="Start or resume the sensor and bring its interface up, or remove the mirror.",
+            cause=f"mirror:{topology.name}/{sensor.end}",
+            explained_by=(switch_cause(snapshot.host),),
+        )
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(observers=(Observer(("mirror",), MirrorObserver(sources).observe, order=65),))
+
+
+HOOKS = HealthHooks(_create)

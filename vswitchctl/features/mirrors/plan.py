@@ -1,0 +1,54 @@
+"""Warn in a plan about mirrors between tenants, ended mirrors, and mirrors that a migration would break."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.features.mirrors.paths import ADD_TUNNEL, locate_sensor
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
+from vswitchctl.planning.feature_hooks import PlanHooks
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.mirrors import (
+    MirrorSource,
+    group_cross_tenant_mirrors,
+    list_declared_mirrors,
+)
+
+
+def _can_migrate(topology: Topology, end: str) -> bool:
+    node = topology.nodes.get(split_end(end)[0])
+    return isinstance(node, Vm) or (isinstance(node, Namespace) and node.movable)
+
+
+def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iterator[str]:
+    movable = {
+        source.mirror.to
+        for source in sources
+        if _can_migrate(topology, source.name) or _can_migrate(topology, source.mirror.to)
+    }
+    for end in sorted(movable):
+        if sensor := locate_sensor(topology, wires(topology), end):
+            connected = set(map(placement(topology).get, (sensor.bridge, *sensor.next_hops)))
+            if hosts := [host for host in topology.hosts if host not in connected]:
+                yield (
+                    f"a mirror to '{end}' stops if its source or its sensor migrates to one of these hosts: "
+                    f"{', '.join(hosts)}; {ADD_TUNNEL}"
+                )
+
+
+def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[str]:
+    """Yield the warnings about mirrors. Mirrors between tenants appear in every plan, even if unchanged."""
+    for (tenant, sensor_tenant), crossing in group_cross_tenant_mirrors(topology).items():
+        for source in crossing:
+            yield f"tenant '{sensor_tenant}' can read traffic of tenant '{tenant}': {source.summary}"
+    sources = list_declared_mirrors(topology)
+    mirrored = {source.name for source in sources}
+    for source in list_declared_mirrors(stored.declared) if stored else ():
+        if source.name not in mirrored:
+            yield f"sensor '{source.mirror.to}' will no longer receive the traffic of {source.label}"
+    yield from _warn_of_migrations(topology, sources)
+
+
+HOOKS = PlanHooks(change_warnings=warn_of_mirrors)

@@ -1,0 +1,90 @@
+"""List the mirrors of a topology, for validation, plans and verification."""
+
+from __future__ import annotations
+
+from itertools import compress
+from operator import attrgetter
+from typing import NamedTuple
+
+from vswitchctl.model.document.mirrors import Mirror
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.topology import Interface, PortGroup, Topology, split_end
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.vm_references import JoinedInterface
+
+_TRAFFIC = {"in": "the inbound traffic", "out": "the outbound traffic", "both": "the traffic"}
+
+
+class MirrorSource(NamedTuple):
+    """A mirrored interface ('web1:eth0') or port group ('web/default')."""
+
+    name: str
+    network: str
+    settings: Interface | PortGroup
+    mirror: Mirror
+
+    @property
+    def is_group(self) -> bool:
+        return isinstance(self.settings, PortGroup)
+
+    @property
+    def label(self) -> str:
+        return f"{'port group' if self.is_group else 'interface'} '{self.name}'"
+
+    @property
+    def entity(self) -> str:
+        return f"{'networks' if self.is_group else 'interfaces'}/{self.name}"
+
+    @property
+    def summary(self) -> str:
+        """Return a clause that says what the mirror does."""
+        return f"a mirror copies {_TRAFFIC[self.mirror.direction]} of {self.label} to '{self.mirror.to}'"
+
+
+def list_mirrored_interfaces(topology: Topology) -> list[MirrorSource]:
+    """Return the mirrored interfaces, including the NICs that are mirrored through their port group."""
+    interfaces = index_nodes(topology).interfaces
+    # `compress` skips the other interfaces without running Python code for each of them.
+    mirrored = compress(interfaces.items(), map(attrgetter("mirror"), interfaces.values()))
+    return [MirrorSource(end, nic.network, nic, nic.mirror) for end, nic in mirrored if nic.mirror]
+
+
+def list_declared_mirrors(topology: Topology) -> list[MirrorSource]:
+    """Return the interfaces and port groups that have the key `mirror` in the topology file."""
+    interfaces = list_mirrored_interfaces(topology)
+    return [source for source in interfaces if not isinstance(source.settings, JoinedInterface)] + [
+        MirrorSource(f"{name}/{group_name}", name, group, group.mirror)
+        for name, network in topology.networks.items()
+        for group_name, group in network.portgroups.items()
+        if group.mirror
+    ]
+
+
+def group_cross_tenant_mirrors(topology: Topology) -> dict[tuple[str, str], list[MirrorSource]]:
+    """Return the mirrors between tenants, keyed by the source's tenant and the sensor's tenant."""
+    mirrors: dict[tuple[str, str], list[MirrorSource]] = {}
+    networks = topology.networks
+    for source in list_declared_mirrors(topology):
+        sensor = topology.interface(source.mirror.to)
+        if sensor is not None and sensor.network in networks and source.network in networks:
+            tenant, sensor_tenant = networks[source.network].tenant, networks[sensor.network].tenant
+            if tenant != sensor_tenant:
+                mirrors.setdefault((tenant, sensor_tenant), []).append(source)
+    return mirrors
+
+
+def find_nodes_for_mirror_checks(topology: Topology) -> set[str]:
+    """Return the VMs and namespaces that a partial validation must include to check the mirrors.
+
+    These nodes are the sources and the members of the sensors' networks. The result also has one node for
+    each network on each bridge, because the MTU of a network depends on the hosts that the network spans.
+    """
+    sources = list_declared_mirrors(topology)
+    if not sources:
+        return set()
+    sensors = {source.mirror.to for source in sources}
+    ends = sensors | {source.name for source in sources if not source.is_group}
+    for attached in wires(topology).attached.values():
+        representatives = dict(zip(attached.values(), attached, strict=True)).values()
+        ends.update(representatives if sensors.isdisjoint(attached) else attached)
+    return {split_end(end)[0] for end in ends}
