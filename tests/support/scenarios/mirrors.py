@@ -68,14 +68,19 @@ class Recording:
     """The frames that a device has sent and received."""
 
     def __init__(self, device: socket.socket) -> None:
-        self.device = device
+        self._device = device
         self._frames = {"in": Counter[bytes](), "out": Counter[bytes]()}
         device.setblocking(False)
+
+    def send(self, frame: bytes) -> None:
+        """Send and record a frame. A packet socket does not receive its own frames."""
+        self._device.send(frame)
+        self._frames["out"][frame] += 1
 
     def frames(self, direction: str = "in") -> Counter[bytes]:
         with suppress(BlockingIOError):
             while True:
-                frame, address = self.device.recvfrom(65535)
+                frame, address = self._device.recvfrom(65535)
                 self._frames["out" if address[2] == socket.PACKET_OUTGOING else "in"][frame] += 1
         return self._frames["in"] + self._frames["out"] if direction == "both" else self._frames[direction]
 
@@ -106,8 +111,8 @@ def check_exact_copies(direction: str) -> None:
     for name in ENDPOINTS:
         run("ip", "-n", name, "neighbour", "flush", "all")
     with recording("ids", "web1") as (sensor, source):
-        source.device.send(ethernet("02:00:00:00:00:99", BROADCAST, EXPERIMENT, b"port security drops this"))
-        source.device.send(ethernet(MACS["web1"], BROADCAST, EXPERIMENT, b"flooded"))
+        source.send(ethernet("02:00:00:00:00:99", BROADCAST, EXPERIMENT, b"port security drops this"))
+        source.send(ethernet(MACS["web1"], BROADCAST, EXPERIMENT, b"flooded"))
         assert pings("near", "10.1.0.2")
         for address in (
             "10.1.0.2",
@@ -139,10 +144,10 @@ def check_no_duplicates() -> None:
         senders = dict(zip(("web1", "web2", "near"), endpoints, strict=True))
         floods = {name: ethernet(MACS[name], BROADCAST, EXPERIMENT, b"flooded") for name in senders}
         for name, sender in senders.items():
-            sender.device.send(floods[name])
+            sender.send(floods[name])
         assert pings("web1", "10.1.0.2") and pings("web1", "10.2.0.4") and pings("near", "10.1.0.2")
         last = ethernet(MACS["web1"], MACS["web2"], EXPERIMENT, b"last")
-        senders["web1"].device.send(last)
+        senders["web1"].send(last)
         until(lambda: last in sensor.frames() and sensor.echoes(0).total() >= 3, "the copies arrive")
         assert [sensor.frames()[frame] for frame in floods.values()] == [1, 1, 1]
         assert sensor.echoes(8) == sensor.echoes(0) == {1: 3}
@@ -151,6 +156,6 @@ def check_no_duplicates() -> None:
 def check_sensor_cannot_send() -> None:
     with recording("ids", *ENDPOINTS) as (sensor, *endpoints):
         for destination in (BROADCAST, *MACS.values()):
-            sensor.device.send(ethernet(MACS["web2"], destination, EXPERIMENT, b"from the sensor"))
+            sensor.send(ethernet(MACS["web2"], destination, EXPERIMENT, b"from the sensor"))
         assert pings("db1", "10.1.0.1")
         assert not [frame for end in (sensor, *endpoints) for frame in end.frames() if b"the sensor" in frame]
