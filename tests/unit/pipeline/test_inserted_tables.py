@@ -44,6 +44,9 @@ def actions_of(flows: PartedTable) -> dict[tuple[int, int], str]:
 def test_free_numbers_lie_between_a_stage_and_all_tables_that_lead_to_it(stage: Stage) -> None:
     entry = tables.BY_ID[stage.entry_id]
     sources = [table.id for table in tables.TABLES if entry.name in table.next and table is not entry]
+    if stage is Stage.OUTPUT:  # Mirrored copies enter table output directly, and skip the inserted tables.
+        for table in (tables.MIRROR_FROM, tables.MIRROR_REPLY, tables.MIRROR_ONCE):
+            sources.remove(table.id)
     assert max(sources) < min(stage.free_ids) and max(stage.free_ids) < entry.id
     assert tables.BY_ID.keys().isdisjoint(stage.free_ids)
 
