@@ -67,7 +67,8 @@ The flows with the most drops are traced first. The remaining flows are only cou
 _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
 """This pattern extracts the output ports from the actions of a flow that floods a packet."""
 
-_HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
+_HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label", "tcp_flags"})
+"""The headers that are not reported. Open vSwitch prints TCP flags as names, which a filter cannot parse."""
 
 
 class LiveService:

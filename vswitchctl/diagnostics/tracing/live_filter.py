@@ -105,7 +105,7 @@ class LiveFilter:
 
         `entered` identifies the port on which the packet arrived.
         """
-        if not compatible(headers_to_known_fields(packet), self._known):
+        if self._known and not compatible(headers_to_known_fields(packet), self._known):
             return False
         if self._source is not None and not _is_from(self._source, packet, entered):
             return False

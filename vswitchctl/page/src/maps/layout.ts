@@ -12,6 +12,9 @@ import { type Box, type Point, type Size, sizeCard, type SizedCard } from "./siz
 const GROUP_GAP = 16;
 const LANE_GAP = 14;
 
+/** A single row is easiest to read. Several rows must enlarge the drawing by more than this factor. */
+const SINGLE_ROW_BONUS = 1.2;
+
 export type PlacedChip = Box & { chip: Chip; isDot: boolean };
 
 export interface PlacedLine {
@@ -52,7 +55,7 @@ export function prepareLayout(scene: Scene): (window: Size) => Drawing {
     let best = planRows([layouts], sharedCards, laneNames);
     for (let columns = layouts.length - 1; columns > 0; columns--) {
       const plan = planRows(wrap(layouts, rowWidth(layouts.slice(0, columns))), sharedCards, laneNames);
-      if (scale(plan) > scale(best)) best = plan;
+      if (scale(plan) > scale(best) * (best.rows.length > 1 ? 1 : SINGLE_ROW_BONUS)) best = plan;
     }
     return draw(best, sharedCards, laneNames);
   };

@@ -45,10 +45,17 @@ function verdictOf(row: TrafficRow): string {
     : row.verdict;
 }
 
+/** Check whether a drop involves no endpoint. Every LAN has such drops, for example of foreign broadcasts. */
+function isBackground(row: TrafficRow): boolean {
+  return row.verdict === "dropped" && !row.source && !row.to;
+}
+
 function ruleOf({ acl, rule, direction, reason }: TrafficRow): string {
   if (rule) return `${acl} rule ${rule}${direction === "out" ? " (outbound)" : ""}`;
   // The other columns already show the verdict, the interface and the line.
-  return reason.replace(/^blocked by the ACLs of \S+: /, "").replace(/ \([^()]*:\d+\)$/, "");
+  return reason
+    .replace(/^(blocked by the ACLs of|dropped on bridge) \S+: /, "")
+    .replace(/ \([^()]*:\d+\)$/, "");
 }
 
 const COLUMNS: Column<TrafficRow>[] = [
@@ -127,9 +134,11 @@ export function LiveTraffic() {
   const { data, error } = useQuery((signal) => readTraffic(history, signal), [], POLL_INTERVAL_MS);
   const [frozenRows, setFrozenRows] = useState<TrafficRow[]>();
   const [verdict, setVerdict] = useState("");
-  const rows = (frozenRows ?? data?.rows)?.filter(
-    (row) => !verdict || isDenied(row) === (verdict === "denied"),
-  );
+  const [showsOthers, setShowsOthers] = useState(false);
+  const allRows = frozenRows ?? data?.rows;
+  const rows = allRows
+    ?.filter((row) => showsOthers || !isBackground(row))
+    .filter((row) => !verdict || isDenied(row) === (verdict === "denied"));
   const untracked = [...site.value.nodes.values()].filter((node) => isEndpoint(node) && !node.acls.length);
   const toolbar = (
     <>
@@ -145,6 +154,10 @@ export function LiveTraffic() {
       <button onClick={() => setFrozenRows(frozenRows ? undefined : data?.rows)}>
         {frozenRows ? <Play /> : <Pause />} {frozenRows ? "Resume" : "Pause"}
       </button>
+      <label class="row soft">
+        <input type="checkbox" checked={showsOthers} onChange={() => setShowsOthers(!showsOthers)} />
+        Show background drops ({allRows?.filter(isBackground).length ?? 0})
+      </label>
     </>
   );
   return (
@@ -175,10 +188,11 @@ export function LiveTraffic() {
       <details class="traffic-limits soft">
         <summary>
           Allowed traffic appears only if a stateful ACL or NAT tracks it.
-          {untracked.length > 0 && ` ACLs are not set on ${count(untracked.length, "endpoint")}.`}
+          {untracked.length > 0 && ` No ACL is enforced on ${count(untracked.length, "endpoint")}.`}
         </summary>
         <ul>
           <li>The count is the number of tracked connections, or the number of denied packets.</li>
+          <li>Background drops involve no known endpoint. Most are broadcasts and probes on a LAN.</li>
           <li>A closed connection is listed until its conntrack entry expires.</li>
           <li>The verdict “sent” means that the ACLs of the destination have reported no verdict.</li>
           <li>

@@ -18,6 +18,11 @@ function showPath(query: PathQuery): void {
   navigate(href(["path"], { ...query, port: query.protocol === "icmp" ? "" : query.port }));
 }
 
+/** Shorten each location such as "(/etc/site.yaml:12)" to its file name and line. */
+function withoutFolders(sentence: string): string {
+  return sentence.replaceAll(/\([^()]*\/([^()/]+:\d+)\)/g, "($1)");
+}
+
 export function Path() {
   const parameter = (name: string) => route.value.query.get(name)?.trim() ?? "";
   const query = {
@@ -56,7 +61,7 @@ export function Path() {
           <p
             class={`verdict ${trace.delivered ? "" : "bad"} ${(trace.back ?? trace.forth).fault ? "fault" : ""}`}
           >
-            {trace.sentence}
+            {withoutFolders(trace.sentence)}
           </p>
         ) : error && !isLoading ? (
           <p class="verdict bad fault">{error}</p>
