@@ -38,15 +38,15 @@ from vswitchctl.pipeline.tables import (
 )
 
 
-def _cached_rule_flows(rule: AclRule, number: int) -> tuple[Entry, ...]:
+def _cached_rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry, ...]:
     """Return the flows of an ACL rule from a cache that all bridges share."""
-    return _rule_cache(rule.owner, rule.position, number)(rule, number)
+    return _rule_cache(rule.owner, rule.position, number)(rule, number, audited)
 
 
 @lru_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
     """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes."""
-    return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
+    return Latest(lambda rule, *inputs: tuple((TO if rule.inbound else FROM).rule(rule, *inputs)))
 
 
 def _allow_all_flows(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
@@ -64,13 +64,17 @@ def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
     number = acl_set.number
     yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _allow_all_flows)
     for rule in acl_set.rules:
-        yield Part((number, rule.position), (rule, number), _cached_rule_flows)
+        yield Part((number, rule.position), (rule, number, acl_set.audited), _cached_rule_flows)
 
 
 def _connection_state_flows(owner: Owner) -> Iterator[Flow]:
     for direction in (FROM, TO):
         yield from direction.states(cookie(owner))
     yield from echo_reply_flows(cookie(owner))
+
+
+def _deferred_drop_flows(owner: Owner) -> Iterator[Flow]:
+    return (direction.drop_deferred(cookie(owner)) for direction in (FROM, TO))
 
 
 @dataclass(frozen=True)
@@ -89,6 +93,8 @@ class Acl:
         """Yield a group of flows for each rule, so that only changed rules are compiled again."""
         if switch.acl_sets:
             yield Part("states", (switch.owner,), _connection_state_flows)
+        if any(acl_set.audited for acl_set in switch.acl_sets):
+            yield Part("deferred drops", (switch.owner,), _deferred_drop_flows)
         for acl_set in switch.acl_sets:
             yield from _acl_set_parts(acl_set)
         for port in switch.carried:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from openflow_apps.acl.gateway_ping import allow_echo_replies, record_commit_action
 from openflow_apps.acl.rules import (
     COMMITTED_MARK,
+    DEFERRED_DROP,
     ENDED,
     EST,
     ICMP_TYPES,
@@ -37,6 +38,7 @@ from vswitchctl.pipeline.registers import (
     FLOODED,
     OUT_PORT,
     REJECTED,
+    STATELESS_DENIED,
     ZONE,
     Bits,
 )
@@ -259,9 +261,18 @@ class Direction:
         if self.inbound:
             yield allow_echo_replies(number, mark)
 
-    def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
+    def rule(self, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
         """Return the flows of one ACL rule. `number` is the ID of the rule set that contains it."""
-        return flows_of_rule(self.side, rule, number)
+        return flows_of_rule(self.side, rule, number, audited)
+
+    def drop_deferred(self, mark: int) -> Flow:
+        """Return the flow that enforces stateless rules which a port shares with a port in audit mode.
+
+        The flow clears the bit, because the next copy of a flooded packet inherits the registers.
+        """
+        return flow(
+            self.commit, DEFERRED_DROP, {STATELESS_DENIED: 1}, [load(STATELESS_DENIED, 0)], cookie=mark
+        )
 
 
 FROM = Direction(

@@ -25,7 +25,7 @@ _COMMITTED_NOW, _COMMITTED_BEFORE = (
     Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1)
 )
 
-_REPLIES: tuple[Match, ...] = tuple(
+ECHO_REPLIES: tuple[Match, ...] = tuple(
     {
         f.ETH_TYPE: FAMILIES[version],
         f.IP_PROTO: protocol,
@@ -39,7 +39,7 @@ _REPLIES: tuple[Match, ...] = tuple(
 # The flows for ping replies have a priority below stateless ACL rules and above stateful ACL rules.
 _ECHO_REPLY_TEMPLATES = [
     template
-    for reply in _REPLIES
+    for reply in ECHO_REPLIES
     for template in (
         Template(ACL_TO, ENDED, {**reply, REMEMBERED: 0}),
         Template(ACL_TO, REPLY, reply, goto=NEXT),

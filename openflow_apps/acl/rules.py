@@ -19,7 +19,7 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, MatchValue, Template, Var
 from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.punt import Opcode, tenant_punt
-from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, Bits
+from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, STATELESS_DENIED, Bits
 from vswitchctl.pipeline.tables import Table
 
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
@@ -28,6 +28,9 @@ STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 3
 Stateless rules come first, then checks of the connection state, and then stateful rules. Each rule has its
 own priority, with room for 32 ACLs of 1000 rules each.
 """
+
+DEFERRED_DROP = 135
+"""The priority at which tables commit_from and commit_to drop a packet with the bit `stateless_denied`."""
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
 """The flag bits of the field ct_state. See ovs-fields(7)."""
@@ -91,13 +94,16 @@ class _Terms(NamedTuple):
     values: Sequence[int] = (0,)
 
 
-def flows_of_rule(side: RuleTables, rule: AclRule, number: int) -> Iterator[Entry]:
+def flows_of_rule(side: RuleTables, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
     """Yield the flows of an ACL rule.
 
     A rule with several addresses and several ports uses Open vSwitch's `conjunction` action. This avoids a
     flow for every pair of an address and a port.
+
+    If `audited` is true, a stateless rule leaves the drop to the commit table, where audit mode can override
+    the verdict for a single port.
     """
-    writer = _RuleFlowBuilder(side, rule, number)
+    writer = _RuleFlowBuilder(side, rule, number, audited)
     for family in rule.families_apart:
         base = _match_protocol(rule, family)
         peers = _group_peers(rule, family, side.peer)
@@ -130,7 +136,8 @@ def _match_first_value(terms: _Terms) -> Match:
 class _RuleFlowBuilder:
     """Builds the OpenFlow flows of one ACL rule."""
 
-    def __init__(self, side: RuleTables, rule: AclRule, number: int) -> None:
+    def __init__(self, side: RuleTables, rule: AclRule, number: int, audited: bool) -> None:
+        self._audited = audited
         self._side = side
         self._rule = rule
         self._number = number
@@ -167,6 +174,9 @@ class _RuleFlowBuilder:
         if log:
             actions += [_NAME_RULE, *tenant_punt(Opcode.LOG, side.acl)]
         if rule.stateful or rule.reject:
+            goto = side.commit
+        elif self._audited and not rule.allow:
+            actions.append(load(STATELESS_DENIED, 1))
             goto = side.commit
         return actions, goto
 

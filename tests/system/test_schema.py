@@ -51,6 +51,7 @@ def known(http: httpx.Client, stored: Any) -> dict[str, list[Any]]:
         "operations": [again["id"]],
         "migrations": ["8c0d419f"],  # of no migration: see NOT_ALONE
         "acls": acls,
+        "acl-audits": ["web-acl/web:eth0"],
         "groups": names("/groups"),
         "networks": names("/networks"),
         "nodes": ["web", "client"],
@@ -87,6 +88,7 @@ def test_every_answer_is_one_that_the_document_has(stack: Stack, tmp_path: Path)
     policy = yaml.safe_load(example())
     policy["qos"] = {"gold": {"max_rate": "100mbit"}}
     policy["nodes"]["other"]["interfaces"]["eth0"]["qos"] = "gold"
+    policy["nodes"]["web"]["interfaces"]["eth0"]["audit"] = True
     apply_lan(stack, tmp_path / "web-acl.yaml", yaml.safe_dump(policy))
     stack.apply(TOPOLOGIES / "routed.yaml")
     with server("web", 80), stack.http() as http:

@@ -21,6 +21,7 @@ from vswitchctl.api.http.idempotency import IdempotencyKeys
 from vswitchctl.api.http.limits import ApiLimits, BodyLimit
 from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import (
+    acl_audits,
     acl_counters,
     connections,
     doctor,
@@ -64,6 +65,7 @@ ROUTE_MODULES = (
     hosts,
     flows,
     acl_counters,
+    acl_audits,
     inventory,
     objects,
     policy,

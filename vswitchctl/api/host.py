@@ -25,6 +25,8 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.acl.views import AclCounterService
+from vswitchctl.features.audit.recorder import Recorder
+from vswitchctl.features.audit.service import AuditService
 from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
@@ -103,6 +105,8 @@ class Host:
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)
+        recorder = Recorder(local_store.read, loop, appctl, settings().state_dir)
+        self.audit = AuditService(recorder, store, local_store, peers)
         self.qos_counters = QosCounterService(self.flows, loop)
 
         def is_active_gateway(topology: str, network: str) -> bool:

@@ -8,13 +8,23 @@ from __future__ import annotations
 from typing import Final
 
 from vswitchctl.model.topology import PortGroup
-from vswitchctl.model.views import objects, recovery
+from vswitchctl.model.views import audit, objects, recovery
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.topology_file import TopologyFileView
 
 MAC: Final = "02:f7:6b:a0:cd:0e"
 
+AUDIT_ENTRY: Final = audit.AuditEntryView(
+    direction="in", peer="10.1.0.12", protocol="tcp", port=80, kind="connection", count=12, allowed=True
+)
+
 OBJECT_EXAMPLES: Final[tuple[View, ...]] = (
+    audit.AuditRecordView(topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,)),
+    audit.AclAuditView(
+        topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,), acls=("web",), limit=1024,
+        missing_hosts={}, suggestions=(), warnings=(), text="",
+    ),
+    audit.ClearedAuditView(topology="web", interface="web1:eth0", entries=1),
     objects.NodeView(
         topology="web", name="web1", entity="nodes/web1", source="web.yaml:7", kind="namespace", tenant="red",
         host="hv1", networks=("red-web",), addresses=("10.1.0.11/24",), status=Status.IN_SYNC,

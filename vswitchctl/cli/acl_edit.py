@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from vswitchctl.cli.acl_audit import add_audit_commands
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
@@ -68,6 +69,8 @@ def register(app: typer.Typer) -> None:
                 f"{noun}."
             ),
         )(remove)
+        if section == "acls":
+            add_audit_commands(commands)
         app.add_typer(commands)
 
 

@@ -114,6 +114,8 @@ def _closing_lines(view: StatusView) -> Iterator[str]:
     reasons = list(dict.fromkeys(part.reason for part in view.unchecked))
     for reason in first_lines(reasons, MAX_LISTED, "reason"):
         yield f"Not checked: {reason}"
+    if view.audited:
+        yield f"Not protected: the ACLs of {_join_names(view.audited)} are in audit mode."
     if view.warnings:
         yield f"'vswitchctl doctor' reports {counted(view.warnings, 'warning')}."
     count = len(view.problems)

@@ -104,6 +104,7 @@ def serve_api(
         coordinator,
         *create_feature_workers(context),
         *host.recovery.create_workers(context),
+        host.audit.recorder,
         FaultEvents(detectors=host.fault_detectors, journal=journal, instruments=instruments),
         UnconfirmedChanges(
             host=settings.host,

@@ -195,6 +195,8 @@ class AclSet:
     number: int
     owner: Owner
     rules: tuple[AclRule, ...]
+    audited: bool = False
+    """True if a port of the bridge uses the rules in audit mode."""
 
     def covers(self, inbound: bool) -> bool:
         return any(rule.inbound == inbound for rule in self.rules)
@@ -215,6 +217,7 @@ class PortAcl(NamedTuple):
     zone: int
     set: int
     coverage: Coverage
+    audit: bool = False
 
 
 class Limit(NamedTuple):

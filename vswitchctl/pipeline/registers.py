@@ -37,6 +37,7 @@ __all__ = [
     "ROUTED_FROM",
     "ROUTER",
     "SCRATCH",
+    "STATELESS_DENIED",
     "TOO_LARGE",
     "ZONE",
     "Bits",
@@ -90,6 +91,9 @@ ZONE = Bits(REG[3], 0, 16, "zone")
 
 DENIED = Bits(REG[3], 16, 1, "denied")
 """This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
+
+STATELESS_DENIED = Bits(REG[3], 17, 1, "stateless_denied")
+"""This bit is set if a stateless rule denies the packet, and an interface in audit mode uses that rule."""
 
 ACL_SET = Bits(REG[4], 0, 32, "acl_set")
 """The ID of the set of ACLs that is attached to the packet's ingress or output port."""
@@ -173,6 +177,6 @@ REGISTERS: dict[str, Bits] = {
         *(NETWORK, OUT_PORT, LEARN, NO_FLOOD, FLOOD_PART, MESH, ZONE, DENIED, ACL_SET),
         *(ROUTER, *GATEWAY_WORDS, *NEXT_HOP_WORDS, NEXT_HOP_MAC, SCRATCH, REJECTED, FLOODED),
         *(TOO_LARGE, REMEMBERED, ASKING, NEXT_MTU, PUNT_REASON, ROUTED_FROM, ARP_LEARNED),
-        *(NAT_OUT_REPEATED, NAT_IN_REPEATED),
+        *(NAT_OUT_REPEATED, NAT_IN_REPEATED, STATELESS_DENIED),
     )
 }

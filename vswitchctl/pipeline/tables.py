@@ -19,6 +19,9 @@ __all__ = [
     "ACL_SET_TO",
     "ACL_TO",
     "ARP_ND",
+    "AUDIT_KEY",
+    "AUDIT_LEARNING",
+    "AUDIT_RECORD",
     "BOND",
     "BPDUS",
     "BY_ID",
@@ -260,19 +263,21 @@ _RULE_MATCHES = frozenset(
     {"acl_set", "ct_state", "ct_mark", "conj_id", "dl_type", "nw_proto", "icmp_type", "icmpv6_type"}
     | {"tcp_dst", "udp_dst", "sctp_dst", "ip_frag", "ct_nw_proto", "ct_tp_src", "ct_tp_dst", "zone"}
 )
-_RULE_SETS = frozenset({"denied", "rejected", "conjunction", "ct", "ct_mark", "ct_clear", "scratch"}) | _PUNTS
+_COMMIT_SETS = frozenset({"denied", "stateless_denied", "rejected", "ct", "ct_mark", "scratch"}) | _PUNTS
+_RULE_SETS = _COMMIT_SETS | {"conjunction", "ct_clear"}
+_AUDIT = frozenset({"audit_key", "audit_record"})
 _CT_MATCHES = _UDP | {"nw_dst", "icmp_type", "icmpv6_type", "mesh"}
 _COMMIT_MATCHES = frozenset(
     {"zone", "denied", "rejected", "flooded", "asking", "ct_state", "ct_mark", "dl_type", "dl_dst"}
-    | {"nw_proto", "tcp_dst", "tcp_flags", "udp_dst"}
+    | {"nw_proto", "tcp_src", "tcp_dst", "tcp_flags", "udp_dst", "stateless_denied"}
 )
 
 CT_FROM = Table(
     40,
     "ct_from",
     matches=_CT_MATCHES | {"in_port"},
-    sets=frozenset({"zone", "ct"}),
-    next=frozenset({"acl_set_from", "gateway"}),
+    sets=frozenset({"zone", "ct", "scratch"}),
+    next=_AUDIT | {"acl_set_from", "gateway"},
     purpose=(
         "Sends the outbound packets of an interface with ACLs through conntrack, in the conntrack zone of "
         "that interface."
@@ -292,17 +297,17 @@ ACL_SET_FROM = Table(
 ACL_FROM = Table(
     50,
     "acl_from",
-    matches=_RULE_MATCHES | {"nw_dst", "ipv6_dst", "dl_dst"},
+    matches=_RULE_MATCHES | {"in_port", "nw_dst", "ipv6_dst", "dl_dst"},
     sets=_RULE_SETS,
-    next=frozenset({"acl_set_from", "commit_from", "gateway", "punt"}),
+    next=_AUDIT | {"acl_set_from", "commit_from", "gateway", "punt"},
     purpose="Applies the outbound ACL rules of the interface that sends the packet.",
 )
 COMMIT_FROM = Table(
     55,
     "commit_from",
-    matches=_COMMIT_MATCHES,
-    sets=frozenset({"ct", "ct_mark", "remembered"}) | _PUNTS,
-    next=frozenset({"gateway", "punt"}),
+    matches=_COMMIT_MATCHES | {"in_port"},
+    sets=_COMMIT_SETS | {"remembered"},
+    next=_AUDIT | {"commit_from", "gateway", "punt"},
     purpose=(
         "This table commits allowed connections to conntrack, and ends connections that the ACL rules "
         "no longer allow. If a rule rejects a packet, this table asks the daemon to notify the sender."
@@ -580,8 +585,8 @@ CT_TO = Table(
     90,
     "ct_to",
     matches=_CT_MATCHES | {"in_port", "out_port"},
-    sets=frozenset({"zone", "ct", "denied", "rejected"}),
-    next=frozenset({"acl_set_to", "qos_to"}),
+    sets=frozenset({"zone", "ct", "denied", "rejected", "scratch"}),
+    next=_AUDIT | {"acl_set_to", "qos_to"},
     purpose=(
         "Sends the inbound packets of an interface with ACLs through conntrack, in the conntrack zone of "
         "that interface."
@@ -601,17 +606,17 @@ ACL_SET_TO = Table(
 ACL_TO = Table(
     100,
     "acl_to",
-    matches=_RULE_MATCHES | {"remembered", "nw_src", "ipv6_src", "dl_src"},
+    matches=_RULE_MATCHES | {"out_port", "remembered", "nw_src", "ipv6_src", "dl_src"},
     sets=_RULE_SETS,
-    next=frozenset({"acl_set_to", "commit_to", "qos_to", "punt"}),
+    next=_AUDIT | {"acl_set_to", "commit_to", "qos_to", "punt"},
     purpose="Applies the inbound ACL rules of the interface that receives the packet.",
 )
 COMMIT_TO = Table(
     105,
     "commit_to",
-    matches=_COMMIT_MATCHES,
-    sets=frozenset({"ct", "ct_mark"}) | _PUNTS,
-    next=frozenset({"qos_to", "punt"}),
+    matches=_COMMIT_MATCHES | {"out_port"},
+    sets=_COMMIT_SETS,
+    next=_AUDIT | {"commit_to", "qos_to", "punt"},
     purpose=(
         "This table commits allowed connections to conntrack, and ends connections that the ACL rules "
         "no longer allow. If a rule rejects a packet, this table asks the daemon to notify the sender."
@@ -665,6 +670,29 @@ PUNT = Table(
         "Sends a copy of the packet to the daemon. A meter for each tenant limits the rate of these copies."
     ),
 )
+AUDIT_KEY = Table(
+    126,
+    "audit_key",
+    matches=frozenset({"dl_type", "nw_proto", "ip_frag", "tcp_flags", "ct_state", "ct_nw_proto"}),
+    sets=frozenset({"scratch"}),
+    next=frozenset({"audit_learning"}),
+    purpose="Finds the server's port or the ICMP type of a packet that audit mode records.",
+)
+AUDIT_LEARNING = Table(
+    127,
+    "audit_learning",
+    matches=frozenset({"scratch", "dl_type"}),
+    sets=frozenset({"learn:audit_record"}),
+    purpose="Adds an entry to the record of an interface in audit mode.",
+)
+AUDIT_RECORD = Table(
+    128,
+    "audit_record",
+    matches=frozenset({"scratch", "dl_type", "dl_src", "dl_dst", "nw_proto"})
+    | {"nw_src", "nw_dst", "ipv6_src", "ipv6_dst"},
+    purpose="Counts the traffic that the ACLs of an interface in audit mode would deny.",
+    learned=True,
+)
 
 _COPY = frozenset({"in_port", "queue", "network", "out_port"})
 MIRROR_FROM = Table(
@@ -713,6 +741,7 @@ TABLES: tuple[Table, ...] = (
     *(NEXT_HOP, NEXT_HOP_LEARNED, NEXT_HOP_KNOWN, NAT_OUT),
     *(CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO),
     *(QOS_TO, QOS_TO_PACKETS, OUTPUT, LAN_TO, PUNT),
+    *(AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD),
     *MIRROR_TABLES,
 )
 

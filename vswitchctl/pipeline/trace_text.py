@@ -10,7 +10,10 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from vswitchctl.pipeline.cookies import is_ours
-from vswitchctl.pipeline.tables import MIRROR_TABLES, PUNT
+from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, MIRROR_TABLES, PUNT
+
+_SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id})
+"""These tables only report or record a packet, so they are not part of the packet's path."""
 
 _RULE = re.compile(r"^( *)(\d+)\. (?:(No match)\.|(?:(.*), )?priority (\d+)(?:, cookie (0x[0-9a-f]+))?)")
 _BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
@@ -171,11 +174,11 @@ class _TraceParser:
         return self.mirror_column is not None
 
     def _is_in_punt_table(self, line: str, indent: int) -> bool:
-        """Check whether a trace line is from the `punt` table, which only copies packets to the daemon."""
+        """Check whether a trace line is from a table such as `punt`, which does not forward the packet."""
         if self.punt_column is not None and indent > self.punt_column:
             return True
         rule = _RULE.match(line)
-        self.punt_column = indent if rule and int(rule[2]) == PUNT.id else None
+        self.punt_column = indent if rule and int(rule[2]) in _SIDE_TABLES else None
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:

@@ -18,6 +18,7 @@ from typing import Any
 
 from prometheus_client import Metric
 
+from vswitchctl.api.examples import EXAMPLES
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import Leaving
@@ -228,6 +229,11 @@ class MemoryService(DeclaredService):
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(migrations=lambda: self.migration_views, read=MemoryStore(self).read)
         self.acl_counters = Capability(rules=self._rules)
+        self.audit = Capability(
+            read=lambda *_, wide: EXAMPLES["AclAuditView"],
+            clear=lambda _: EXAMPLES["ClearedAuditView"],
+            recorder=Capability(read=lambda *_: EXAMPLES["AuditRecordView"]),
+        )
         self.mac_table = Capability(macs=noted(self.asked, lambda _: self.mac_views))
         self.conntrack = Capability(
             connections=noted(self.asked, lambda _: self.connection_views), flush=self._flush

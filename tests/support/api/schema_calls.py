@@ -37,7 +37,7 @@ SECONDS: Final = {"wait": 0.05, "window": 0.05, "timeout": 0.05}
 """Query parameters that make an answer take its time, and how long it may."""
 
 
-_PATH: Final = re.compile(r"/([a-z]+)/\{([a-z_]+)\}")
+_PATH: Final = re.compile(r"/([a-z-]+)/\{([a-z_]+)\}")
 
 
 @dataclass

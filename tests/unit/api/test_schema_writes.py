@@ -34,6 +34,7 @@ KNOWN = {
     "topologies": [NAME],
     "history": [1, 2],
     "acls": ["web", "spare"],
+    "acl-audits": ["web1"],
     "groups": ["clients"],
     "networks": ["red-web"],
     "nodes": ["web1", "web2"],

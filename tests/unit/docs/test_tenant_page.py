@@ -47,6 +47,7 @@ COMMANDS = {
     "GET /addresses": "show leases",
     "GET /acls:summary": "show acls",
     "GET /flows": "flows",
+    "GET /acl-audits/{endpoint}": "acl suggest",
     "GET /acls": "acls",
     "GET /acls/log": "acls --log",
     "POST /trace": "trace",
@@ -69,6 +70,7 @@ COMMANDS = {
 
 WITHOUT = {
     "GET /topologies:schema",
+    "GET /acl-audits:local",
     *("GET /topologies:parts", "POST /topologies/{name}:plan-destroy", "GET /topologies/{name}/acls"),
     *("GET /operations/{operation_id}", "GET /operations/{operation_id}/events", "POST /trace/switch"),
     *("GET /traffic", "GET /topologies/{name}:reachability"),
@@ -89,6 +91,7 @@ ARGUMENTS = {
     "plan": ("plan", "pair.yaml"),
     "show topology": ("show", "topology", "shared"),
     "acl show": ("acl", "show", "shared", "red-acl"),
+    "acl suggest": ("acl", "suggest", "red1"),
     "node show": ("node", "show", "shared", "red1"),
     "group show": ("group", "show", "shared", "red-clients"),
     "trace": ("trace", "red1:eth0", "red2:eth0"),

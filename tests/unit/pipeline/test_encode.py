@@ -237,6 +237,9 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             "acl_to": "acl_set_to",
             "acl_set_from": "acl_set_from",
             "acl_set_to": "acl_set_to",
+            # Audit mode clears the verdict, and looks the packet up again.
+            "commit_from": "commit_from",
+            "commit_to": "commit_to",
             "nat_in": "nat_in_done",
             "nat_fragments": "nat_in_done",
             # A related packet or a new connection with a helper passes conntrack a second time.

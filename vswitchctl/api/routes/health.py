@@ -23,6 +23,7 @@ from vswitchctl.diagnostics.doctor.site_status import site_status
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.features.audit.audited import audited_in_site
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import View
@@ -98,7 +99,8 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
         for name, stored in intent.items()
         if all_hosts and any((name, peer) not in reported for peer in stored.hosts - {host.name})
     }
-    return site_status(health, intent, parts, findings, silent_topologies)
+    view = site_status(health, intent, parts, findings, silent_topologies)
+    return view.model_copy(update={"audited": audited_in_site(intent)})
 
 
 def _health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthView]:

@@ -245,6 +245,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "source",
         ),
         optional=("addresses", "portgroup", "acls", "qos"),
+        cells={"acls": lambda nic: ", ".join(nic.acls) + (" (audit mode)" if nic.audit else "")},
         names=_interface_names,
         related={
             "rules": lambda interface, rule: rule.acl in interface.acls,

@@ -79,6 +79,7 @@ def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
             portgroup=(members[end].portgroup or DEFAULT_GROUP) if end in members else "",
             port_security=interface.port_security,
             acls=interface.acls,
+            audit=interface.audit,
             qos=interface.qos or "",
             status=status,
             reason=reason,

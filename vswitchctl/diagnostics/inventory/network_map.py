@@ -60,7 +60,9 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             networks=tuple(networks),
             addresses=tuple(ip.partition("/")[0] for interface in interfaces.values() for ip in interface.ip),
             macs=tuple(map(topology.endpoint_mac, ends)),
-            acls=tuple(dict.fromkeys(acl for interface in interfaces.values() for acl in interface.acls)),
+            acls=tuple(
+                dict.fromkeys(acl for interface in interfaces.values() for acl in interface.enforced_acls)
+            ),
             interfaces=ends,
             attachments=tuple(
                 MapInterface(

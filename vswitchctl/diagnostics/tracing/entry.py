@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.graph.paths import forwarding, pair
@@ -107,8 +107,18 @@ def find_sender(names: HostNames, text: str) -> Sender:
     stored, name = _resolve_topologies(names, text)
     matches = list(_match_endpoints(stored, name))
     if not matches:
-        raise _unknown_endpoint_error(names, text, name)
+        raise _unknown_endpoint_error(names.intent, text, name)
     return _find_endpoint_sender(names, *_require_single_match(text, matches))
+
+
+def find_endpoint(intent: Intent, text: str) -> tuple[Stored, str]:
+    """Return the topology and the name of an interface on any host. Raises NotFound and UserError."""
+    topology, slash, name = text.rpartition("/")
+    searched = [stored for key, stored in intent.items() if not slash or key == topology]
+    matches = vm_endpoints(intent, text) or list(_match_endpoints(searched, name))
+    if not matches:
+        raise unknown_vm(intent, text) or _unknown_endpoint_error(intent, text, name)
+    return _require_single_match(text, matches)
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
@@ -153,7 +163,7 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
             f"the trace needs the port through which the packet enters bridge '{name}'",
             "add in_port=NUMBER or in_port=DEVICE to --packet",
         )
-    raise _unknown_endpoint_error(names, text, name)
+    raise _unknown_endpoint_error(names.intent, text, name)
 
 
 def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
@@ -237,8 +247,8 @@ def _require_single_match(text: str, matches: list[tuple[Stored, str]]) -> tuple
     return matches[0]
 
 
-def _unknown_endpoint_error(names: HostNames, text: str, name: str) -> NotFound:
-    ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
+def _unknown_endpoint_error(intent: Intent, text: str, name: str) -> NotFound:
+    ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
     return NotFound(
         f"endpoint '{text}' does not exist",
         suggest_name(name, sorted(ends), "use one of these endpoints:")

@@ -82,6 +82,11 @@ class TraceHooks(Hooks):
 
     The third argument is the index of the step that delivered the packet.
     """
+    describe_overrides: Callable[[FlowOrigins, Walk, int], Iterable[str]] = lambda *_: ()
+    """Yield a clause for each policy that denies a delivered packet but is not enforced.
+
+    The third argument is the index of the step that delivered the packet.
+    """
     describe_crossing: Callable[[Context, Output, str], Stage | None] | None = None
     """Describe, for the trace output, how the packet travels from one bridge to the next."""
     services: tuple[TracedService, ...] = ()

@@ -139,7 +139,10 @@ class Judge(FlowOrigins):
         for translation in walk.translations:
             cause = self.owner(walk.steps[translation.step])
             sentence += f", {translation.text}" + (self.line(*cause) if cause else "")
-        for hooks in load_hooks(TraceHooks).values():
+        features = load_hooks(TraceHooks).values()
+        if overrides := [text for hooks in features for text in hooks.describe_overrides(self, walk, step)]:
+            return Decision("delivered", with_unresolved("; ".join([sentence, *overrides]), walk), None)
+        for hooks in features:
             number = hooks.find_allowing_step(self, walk, step) if hooks.find_allowing_step else None
             if number is not None and (cause := self.owner(walk.steps[number])):
                 sentence = f"{sentence}, allowed by {self.rule_words(*cause)}"

@@ -136,6 +136,11 @@ def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[s
         [f"interfaces/{end}" for end, interface in interfaces if not interface.port_security],
     )
     yield (
+        "audit",
+        "These interfaces are in audit mode, so their ACLs do not protect them and were not verified: {}.",
+        [f"interfaces/{end}" for end, interface in interfaces if interface.audit],
+    )
+    yield (
         "bypass",
         "These interfaces are allowed to bypass the switch and its rules, so you must trust them: {}.",
         [f"interfaces/{end}" for end, interface in interfaces if interface.bypass],

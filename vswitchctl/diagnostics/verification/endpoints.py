@@ -164,7 +164,7 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
                 tuple(
                     _interface_routes(topology, node, interface, defaults.get(end, []), network in routers)
                 ),
-                interface.acls, interface.port_security, interface.dhcp_server,
+                interface.enforced_acls, interface.port_security, interface.dhcp_server,
             )
         )  # fmt: skip
     return tuple(endpoints)

@@ -107,7 +107,7 @@ class _RouterNatPaths:
     def _find_allowed_traffic(self, end: str, kinds: tuple[Traffic, ...], *, inward: bool) -> Traffic | None:
         """Return the first kind of traffic that the endpoint's ACLs allow, or None."""
         interface = self._topology.interface(end)
-        acls = () if interface is None else interface.acls
+        acls = () if interface is None else interface.enforced_acls
         return next(
             (k for k in kinds if self._rulings.opens(acls, k, inward=inward, peer=self._peer).passes), None
         )

@@ -6,6 +6,7 @@ A port refers to its rules by an ID, so editing a rule usually does not change t
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import Endpoint
@@ -41,7 +42,8 @@ def _interface_acls(
     for end, endpoint in endpoints.items():
         if names := endpoint.interface.acls:
             if end in zones:
-                acls[end] = PortAcl(endpoint.owner, zones[end], numbers[names], coverage[numbers[names]])
+                number, audit = numbers[names], endpoint.interface.audit
+                acls[end] = PortAcl(endpoint.owner, zones[end], number, coverage[number], audit)
             else:
                 without_zone.add(end)
     return acls, without_zone
@@ -61,17 +63,25 @@ def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbe
 
 
 @step(switch_ports, compare=True)
-def _used_numbers(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[int]]:
+def _used_numbers(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[tuple[int, bool]]]:
+    """Return the ACL sets of each bridge's ports, as pairs of the set's ID and the port's audit mode."""
     return {
-        bridge: {port.acl.set for port in ports if port.acl is not None} for bridge, ports in bridges.items()
+        bridge: {(port.acl.set, port.acl.audit) for port in ports if port.acl is not None}
+        for bridge, ports in bridges.items()
     }
 
 
 @step(_acl_sets, _used_numbers)
-def _bridge_sets(acl_sets: Sequence[AclSet], used: Mapping[str, set[int]]) -> dict[str, tuple[AclSet, ...]]:
+def _bridge_sets(
+    acl_sets: Sequence[AclSet], used: Mapping[str, set[tuple[int, bool]]]
+) -> dict[str, tuple[AclSet, ...]]:
     return {
-        bridge: tuple(acl_set for acl_set in acl_sets if acl_set.number in numbers)
-        for bridge, numbers in used.items()
+        bridge: tuple(
+            replace(acl_set, audited=True) if (acl_set.number, True) in uses else acl_set
+            for acl_set in acl_sets
+            if (acl_set.number, False) in uses or (acl_set.number, True) in uses
+        )
+        for bridge, uses in used.items()
     }
 
 

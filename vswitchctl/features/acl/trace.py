@@ -11,6 +11,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
     StageSteps,
     TraceHooks,
 )
+from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.resources import Owner
@@ -23,6 +24,7 @@ from vswitchctl.pipeline.tables import (
     ACL_SET_FROM,
     ACL_SET_TO,
     ACL_TO,
+    AUDIT_KEY,
     COMMIT_FROM,
     COMMIT_TO,
     CT_FROM,
@@ -61,6 +63,18 @@ def _inbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     """Return the trace stage that summarizes a packet's path through the inbound or outbound ACL tables."""
+    stage, interface = _verdict_stage(context, steps, end, inbound=inbound), context.topology.interface(end)
+    if interface is None or not interface.audit or stage.stops:
+        return stage
+    text = f"{stage.text}; {end} is in audit mode, so its ACLs are not enforced"
+    if any(leads_to(context.walk.steps[number], AUDIT_KEY) for number in steps):
+        rule = f"rule {stage.rule} of ACL {stage.entity.rpartition('/')[2]}" if stage.rule else "the ACLs"
+        text = f"{rule} would deny the packet, but {end} is in audit mode, so the packet passes"
+        text += f" ({stage.source})" if stage.source else ""
+    return stage.model_copy(update={"text": text})
+
+
+def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     kind: StageKind = "inbound-acl" if inbound else "outbound-acl"
     rules = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
     number = context.dropping_step if context.dropping_step in steps else (rules or steps)[-1]

@@ -44,7 +44,7 @@ def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
     local_nodes, zones = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
     for end, zone in stored.zones.items():
         interface = stored.topology.interface(end) if end.partition(":")[0] in local_nodes else None
-        if interface is not None and interface.acls:
+        if interface is not None and interface.enforced_acls:
             zones[interface.acls][zone] = end
     return zones
 
@@ -69,7 +69,7 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
         elif not same_peers:
             old_interfaces = ((zone, end, before.interface(end)) for zone, end in ends.items())
             affected.update(
-                (zone, end) for zone, end, old in old_interfaces if old is None or old.acls != acls
+                (zone, end) for zone, end, old in old_interfaces if old is None or old.enforced_acls != acls
             )
     return affected
 

@@ -60,6 +60,14 @@ class NicSettings(Entity):
     A few settings, such as `acls`, differ slightly and are therefore defined in each subclass.
     """
 
+    audit: StrictBool = key(
+        False,
+        since="0.8.0",
+        description=(
+            "If true, the ACLs are not enforced. The switch forwards and records the traffic that the ACLs "
+            "would deny, and 'vswitchctl acl suggest' prints rules for that traffic. Default: false."
+        ),
+    )
     mirror: Mirror | None = key(
         None,
         since="0.8.0",
@@ -271,6 +279,11 @@ class Interface(NicSettings):
         if len(addresses) == len(entries):
             return data
         return {**data, "ip": addresses, "chosen": data.get("chosen") or ()}
+
+    @property
+    def enforced_acls(self) -> tuple[str, ...]:
+        """Return the ACLs that can block traffic. An interface in audit mode has no such ACLs."""
+        return () if self.audit else self.acls
 
     @property
     def declared_ip(self) -> tuple[str, ...]:

@@ -73,6 +73,7 @@ class InterfaceView(DeclaredView):
     )
     port_security: bool = True
     acls: tuple[str, ...] = ()
+    audit: bool = Field(False, description="True if the ACLs are in audit mode, and do not block traffic.")
     qos: str = ""
     status: Status
     reason: str = ""

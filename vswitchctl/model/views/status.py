@@ -59,6 +59,9 @@ class StatusView(View):
     unchecked: tuple[HealthView, ...] = Field(
         (), description="The parts of the network whose health the daemon cannot check."
     )
+    audited: tuple[str, ...] = Field(
+        (), description="The interfaces whose ACLs are not enforced, because they are in audit mode."
+    )
     warnings: int = Field(
         0, description="The number of warnings from `vswitchctl doctor`. Warnings do not count as problems."
     )

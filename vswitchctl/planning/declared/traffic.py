@@ -150,7 +150,7 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
                 kind
                 for kind in kinds
                 if kind.version == 4
-                and rulings.opens(interface.acls, kind, inward=way.incoming, peer=peer).passes
+                and rulings.opens(interface.enforced_acls, kind, inward=way.incoming, peer=peer).passes
             )
     return paths
 

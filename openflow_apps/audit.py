@@ -1,0 +1,197 @@
+"""The app for audit mode, which forwards and records the packets that an interface's ACLs would deny.
+
+Every flow that overrides a verdict matches the audited port: `in_port` in the outbound tables, and `out_port`
+in the inbound tables. No register says that a packet is audited, so audit mode cannot affect another port.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cache
+from itertools import product
+
+from openflow_apps.acl.directions import FROM, LATER_FRAGMENT, TO, UNTRACKABLE, Direction
+from openflow_apps.acl.gateway_ping import ECHO_REPLIES
+from openflow_apps.acl.rules import (
+    COMMITTED_MARK,
+    DEFERRED_DROP,
+    ENDED,
+    EST,
+    FAMILIES,
+    ICMP_TYPES,
+    INV,
+    INVALID,
+    IPS,
+    NEW,
+    PORTS,
+    RPL,
+)
+from vswitchctl.model.flow import Entry
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import PortAcl, Switch, SwitchPort
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.actions import Action, copy_spec, learn, load, move, resubmit
+from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, INTERFACE, KEY, MAX_ENTRIES, PORT, REPLY, Denial
+from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, RULE_BITS, cookie
+from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
+from vswitchctl.pipeline.registers import ASKING, DENIED, REJECTED, REMEMBERED, STATELESS_DENIED
+from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, NEXT, Table
+
+OVERRIDE = DEFERRED_DROP + 5
+"""The lowest priority of this app in tables commit_from and commit_to. It is above all flows that drop."""
+
+CLIENT_PORTS, SERVER_PORTS = (0x8000, 0x8000), (0, 0x8000)
+"""Linux chooses client ports from 32768 (ip_local_port_range), and RFC 6335 section 6 from 49152."""
+
+SYN, ACK = 0x02, 0x10
+"""Two flags of the TCP header (RFC 9293 section 3.1)."""
+
+_CLEAR_VERDICT = [load(bit, 0) for bit in (DENIED, REJECTED, STATELESS_DENIED)]
+
+
+def _record_actions(direction: Direction, denial: Denial, *, count: bool = True) -> list[Action]:
+    """Return the actions that create the packet's entry, and optionally increase the entry's counter."""
+    return [
+        load(KEY, denial << DENIAL.offset | direction.inbound << INBOUND.offset),
+        load(INTERFACE, Var("interface")),
+        resubmit(AUDIT_KEY),
+        *([resubmit(AUDIT_RECORD)] if count else []),
+        load(KEY, 0),
+    ]
+
+
+def _override_templates(direction: Direction) -> Iterator[Template]:
+    """Yield one flow for each way in which the ACLs of a direction can drop a packet."""
+    port: Match = {direction.port: Var("port")}
+    yield Template(direction.ct, UNTRACKABLE + 1, port, _record_actions(direction, Denial.NON_IP), NEXT)
+    record_invalid = _record_actions(direction, Denial.INVALID)
+    yield Template(direction.acl, INVALID + 2, {**port, f.CT_STATE: (INV, INV)}, record_invalid, NEXT)
+    for reply in ECHO_REPLIES if direction.inbound else ():
+        yield Template(direction.acl, ENDED + 2, {**port, **reply, REMEMBERED: 0}, record_invalid, NEXT)
+    verdicts: tuple[tuple[Match, Denial, bool], ...] = (
+        # A later packet is not counted, but it creates the entry if the connection is older than the record.
+        ({DENIED: 1}, Denial.CONNECTION, False),
+        ({DENIED: 1, f.CT_STATE: (0, EST), COMMITTED_MARK: 0}, Denial.CONNECTION, True),
+        ({DENIED: 0, REJECTED: 1}, Denial.STATELESS, True),
+        ({STATELESS_DENIED: 1}, Denial.STATELESS, True),
+    )
+    for priority, (verdict, denial, count) in enumerate(verdicts, OVERRIDE):
+        record = _record_actions(direction, denial, count=count)
+        actions = [*record, *_CLEAR_VERDICT, resubmit(direction.commit)]
+        yield Template(direction.commit, priority, {**port, **verdict, ASKING: 0}, actions)
+
+
+def _learning_templates(direction: Direction) -> Iterator[Template]:
+    """Yield the flows that add entries. The entries outlive these flows, until the daemon has saved them."""
+    match: Match = {INTERFACE: Var("interface"), INBOUND: int(direction.inbound)}
+    for version, peer in direction.side.peer.items():
+        ethertype = FAMILIES.get(version)
+        specs = [copy_spec(KEY, KEY), copy_spec(ethertype or f.ETH_TYPE, f.ETH_TYPE), copy_spec(peer, peer)]
+        if ethertype:
+            specs.append(copy_spec(f.IP_PROTO, f.IP_PROTO))
+        action = learn(AUDIT_RECORD, 1, specs, cookie=Var("learned"), limit=MAX_ENTRIES, delete_learned=False)
+        family: Match = {f.ETH_TYPE: ethertype} if ethertype else {}
+        yield Template(AUDIT_LEARNING, 100 if ethertype else 90, {**match, **family}, [action])
+
+
+def _older_connection_templates(direction: Direction) -> Iterator[Template]:
+    """Yield the flows that forward a server's segment of an unknown TCP connection without tracking it.
+
+    Conntrack would take the server for the client. The client's next segment creates the correct entry.
+    """
+    for ethertype in IPS:
+        match: Match = {
+            direction.port: Var("port"),
+            ASKING: 0,
+            f.CT_STATE: (NEW, NEW),
+            f.ETH_TYPE: ethertype,
+            f.IP_PROTO: f.PROTO_TCP,
+            f.TCP_FLAGS: (0, SYN),
+            f.TCP_SRC: SERVER_PORTS,
+            f.TCP_DST: CLIENT_PORTS,
+        }
+        yield Template(direction.commit, OVERRIDE + 10, match, _CLEAR_VERDICT, NEXT)
+
+
+@cache
+def _port_templates(covers_in: bool, covers_out: bool) -> TemplateSet:
+    templates: list[Template] = []
+    for direction, has_rules in ((FROM, covers_out), (TO, covers_in)):
+        templates += _older_connection_templates(direction)
+        if has_rules:
+            templates += (*_override_templates(direction), *_learning_templates(direction))
+    return TemplateSet(*templates)
+
+
+def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
+    mark = cookie(acl.owner)
+    return _port_templates(*acl.coverage[:2])(
+        mark, port=ofport, interface=(mark ^ MAGIC) >> RULE_BITS, learned=cookie(acl.owner, LEARNED_RULE)
+    )
+
+
+def _port_part(port: SwitchPort) -> Part:
+    return Part(port.ofport, (port.ofport, port.acl), _port_flows)
+
+
+def _key_sources() -> Iterator[tuple[int, Match, list[Action]]]:
+    """Yield the priority, the match and the actions of each flow that finds the port or the ICMP type.
+
+    Conntrack is the preferred source, because Open vSwitch hides the ports of a fragment.
+    """
+    valid, mask = f.CT_VALID
+    is_reply = load(REPLY, 1)
+    for ethertype, protocol in product(IPS, PORTS):
+        packet: Match = {f.ETH_TYPE: ethertype, f.IP_PROTO: protocol}
+        tracked: Match = {**packet, f.CT_NW_PROTO: protocol, f.CT_STATE: f.CT_VALID}
+        reply: Match = {**tracked, f.CT_STATE: (valid | RPL, mask | RPL)}
+        yield 100, packet, [move(PORTS[protocol], PORT)]
+        if protocol == f.PROTO_SCTP:  # The userspace datapath does not track SCTP ports.
+            yield 120, reply, [is_reply, move(f.SCTP_SRC, PORT)]
+            continue
+        yield 110, tracked, [move(f.CT_TP_DST, PORT)]
+        yield 120, reply, [is_reply, move(f.CT_TP_DST, PORT)]
+        if protocol == f.PROTO_TCP:
+            # Stray segments of a peer share one entry, because their client ports would fill the record.
+            invalid: Match = {**packet, f.CT_STATE: (INV, INV)}
+            yield 130, invalid, [load(DENIAL, Denial.INVALID)]
+            yield 140, {**invalid, f.TCP_FLAGS: (SYN | ACK, SYN | ACK)}, [is_reply, move(f.TCP_SRC, PORT)]
+    for ethertype, protocol in zip(IPS, ICMP_TYPES, strict=True):
+        packet = {f.ETH_TYPE: ethertype, f.IP_PROTO: protocol}
+        request: Match = {**packet, f.CT_NW_PROTO: protocol, f.CT_STATE: (valid, mask | RPL)}
+        yield 100, packet, [move(ICMP_TYPES[protocol], PORT)]
+        yield 110, request, [move(f.CT_TP_SRC, PORT)]
+    yield 0, {}, []
+
+
+def _shared_flows(owner: Owner) -> Iterator[Entry]:
+    for priority, match, actions in _key_sources():
+        yield Template(AUDIT_KEY, priority, match, actions, AUDIT_LEARNING)(cookie(owner))
+    for ethertype in IPS:
+        later_fragment: Match = {f.ETH_TYPE: ethertype, f.IP_FRAG: LATER_FRAGMENT}
+        yield Template(AUDIT_KEY, 150, later_fragment, [load(KEY, 0)])(cookie(owner))
+
+
+@dataclass(frozen=True)
+class Audit:
+    """The app that compiles audit mode. It adds no flows to a bridge without audited interfaces."""
+
+    name: str = "audit"
+    tables: tuple[Table, ...] = (AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD)
+    reads: tuple[str, ...] = ("owner", "ports")
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Yield the flows of all audited interfaces of one bridge."""
+        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
+        """Yield a group of flows for each audited port, so that only changed ports are compiled again."""
+        audited = [port for port in switch.ports if port.acl is not None and port.acl.audit]
+        if audited:
+            yield Part("shared", (switch.owner,), _shared_flows)
+            yield Parts(audited, _port_part)
+
+
+APP = Audit()

@@ -1,0 +1,116 @@
+"""Find the interfaces, groups, port groups and networks that stand for recorded IP addresses."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Set
+from ipaddress import ip_address, ip_interface, ip_network
+from typing import NamedTuple
+
+from vswitchctl.model.document.acl import Peer
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.vm_references import (
+    JoinedInterface,
+    named_ends,
+    peer_ends,
+    peer_members,
+    tenant_of,
+)
+
+
+class _NamedSet(NamedTuple):
+    """A group, a port group or a network, with the recorded addresses of each of its members."""
+
+    peer: Peer
+    members: list[set[str]]
+
+
+class PeerNames:
+    """The names for the recorded peers of one interface.
+
+    Only networks that the interface can reach are searched, because tenants may use the same addresses.
+    """
+
+    def __init__(self, topology: Topology, end: str, addresses: Set[str]) -> None:
+        self._topology, self._own_end = topology, end
+        own_network = topology.endpoints()[end].network
+        router = topology.routers.get(router_of(topology).get(own_network, ""))
+        self._networks = tuple(dict.fromkeys((own_network, *(router.networks if router else ()))))
+        self._parsed = {ip_address(address): address for address in addresses}
+        self._addresses: dict[str, set[str]] = {}
+        owners = defaultdict[str, list[str]](list)
+        for name, interface in topology.endpoints().items():
+            if interface.network in self._networks:
+                declared = (ip_interface(text).ip for text in interface.ip)
+                self._addresses[name] = {self._parsed[ip] for ip in declared if ip in self._parsed}
+                for address in self._addresses[name]:
+                    owners[address].append(name)
+        self._names = {
+            address: self._reference(ends[0]) for address, ends in owners.items() if len(ends) == 1
+        }
+        self._sets = sorted(self._find_sets(), key=lambda named: -len(named.members))
+        self._network_of = {
+            address: name
+            for name in self._networks
+            for subnet in topology.networks[name].subnets
+            for address in self._addresses_in(subnet)
+        }
+
+    def name(self, address: str) -> str:
+        """Return the interface that has the address, as a rule would name it, or ''."""
+        return self._names.get(address, "")
+
+    def cover(self, addresses: Set[str], *, wide: bool) -> dict[str, Peer]:
+        """Choose a rule's peer for each address that has used a service.
+
+        A group, a port group or a network is chosen only if all of its members have used the service. If
+        `wide` is true, each address stands for its network, and an address outside the networks for any peer.
+        """
+        if wide:
+            is_public = not addresses <= self._network_of.keys()
+            return {ip: Peer() if is_public else Peer(network=self._network_of[ip]) for ip in addresses}
+        peers: dict[str, Peer] = {}
+        for peer, members in self._sets:
+            if all(member & addresses for member in members):
+                peers = dict.fromkeys(set[str]().union(*members) & addresses, peer) | peers
+        for address in addresses - peers.keys():
+            name = self.name(address)
+            peers[address] = Peer(interface=name) if name else Peer(cidr=address)
+        return peers
+
+    def _reference(self, end: str) -> str:
+        """Return the name of an interface in the file. A VM that joined by name is not a node of the file."""
+        interface = self._topology.interface(end)
+        if not isinstance(interface, JoinedInterface):
+            return end
+        if not interface.held_name:
+            return ""
+        name = f"{interface.network}/{interface.held_name}"
+        has_one_nic = len(named_ends(self._topology, name)) == 1
+        return name if has_one_nic else f"{name}:{self._topology.endpoint_mac(end)}"
+
+    def _addresses_in(self, subnet: str) -> set[str]:
+        network = ip_network(subnet)
+        return {text for address, text in self._parsed.items() if address in network}
+
+    def _members(self, ends: tuple[str, ...]) -> list[set[str]]:
+        return [self._addresses.get(end, set()) for end in ends if end != self._own_end]
+
+    def _find_sets(self) -> Iterator[_NamedSet]:
+        topology = self._topology
+        tenants = {topology.networks[name].tenant for name in self._networks}
+        for name, group in topology.groups.items():
+            peer = Peer(group=name)
+            members = [*self._members(peer_ends(topology, peer)), *map(self._addresses_in, group.addresses)]
+            if members and all(tenant_of(topology, text) in tenants for text in peer_members(topology, peer)):
+                yield _NamedSet(peer, members)
+        for name in self._networks:
+            portgroups = (Peer(portgroup=f"{name}/{group}") for group in topology.networks[name].portgroups)
+            candidates = {peer: peer_ends(topology, peer) for peer in portgroups}
+            if topology.networks[name].subnets:
+                interfaces = topology.endpoints().items()
+                candidates[Peer(network=name)] = tuple(end for end, nic in interfaces if nic.network == name)
+            for peer, ends in candidates.items():
+                if len(members := self._members(ends)) > 1:
+                    yield _NamedSet(peer, members)

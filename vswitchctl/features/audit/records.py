@@ -1,0 +1,145 @@
+"""Accumulate the counters of learned flows in a record, and store each interface's record in a file."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, get_args
+
+from pydantic import BaseModel, ValidationError
+
+from vswitchctl.errors import ApplyError
+from vswitchctl.model.document.acl import ICMP_PROTOCOLS, NUMBERED, PORT_PROTOCOLS
+from vswitchctl.model.flow import CountedFlow, Flow
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.audit import AuditEntryView, AuditKind
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, MAX_ENTRIES, PORT, REPLY, Denial
+from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
+from vswitchctl.pipeline.decode import describe
+from vswitchctl.pki.private_file import write_private
+
+LOG = logging.getLogger(__name__)
+
+_ICMP_NAMES: Final = {(f.ETH_TYPE_IPV4, f.PROTO_ICMP): "icmp", (f.ETH_TYPE_IPV6, f.PROTO_ICMPV6): "icmpv6"}
+
+
+def record_cookie(topology: str, interface: str) -> int:
+    """Return the cookie of the flows that the switch learns for an audited interface."""
+    return cookie(Owner(topology, f"interfaces/{interface}"), LEARNED_RULE)
+
+
+class Reading(BaseModel):
+    """The counts that one bridge reported, and the Unix time at which its reply had arrived."""
+
+    time: float = 0.0
+    counts: dict[str, int] = {}
+
+
+class Record(BaseModel):
+    """The traffic that this host has recorded for one interface.
+
+    The counts are keyed by the learned flow's key, in hexadecimal. `readings` has the last reading of each
+    bridge, so that a restarted daemon does not add the same packets again.
+    """
+
+    topology: str
+    interface: str
+    is_joined: bool = False
+    counts: dict[str, int] = {}
+    readings: dict[str, Reading] = {}
+
+    def add(self, bridge: str, flows: Iterable[CountedFlow], requested: float, received: float) -> bool:
+        """Add what a bridge has counted since its last reading, and return whether the record changed.
+
+        `requested` and `received` are the Unix times before and after the flows were read.
+        """
+        previous, reading, is_changed = self.readings.get(bridge, Reading()), Reading(time=received), False
+        for key, _, packets, _, age in flows:
+            name = key.hex()
+            if name not in self.counts and len(self.counts) >= MAX_ENTRIES:
+                continue
+            # The packet that makes the switch learn a flow does not match that flow yet.
+            count = reading.counts[name] = packets + 1
+            counted = previous.counts.get(name, 0)
+            if count < counted or requested - age > previous.time:
+                counted = 0  # The switch has learned the flow again, for example after its restart.
+            self.counts[name] = self.counts.get(name, 0) + count - counted
+            is_changed |= count != counted
+        self.readings[bridge] = reading
+        return is_changed
+
+    def entries(self) -> tuple[AuditEntryView, ...]:
+        return tuple(_decode_entry(bytes.fromhex(name), count) for name, count in self.counts.items())
+
+
+def _decode_entry(flow_key: bytes, count: int) -> AuditEntryView:
+    match = dict(term.partition("=")[::2] for term in describe(Flow(flow_key, b"")).match_text.split(","))
+    key, ethertype = int(match[f.METADATA.name], 0), int(match[f.ETH_TYPE.name], 0)
+    port, denial, inbound, reply = (
+        (key & bits.mask) >> bits.offset for bits in (PORT, DENIAL, INBOUND, REPLY)
+    )
+    if denial == Denial.NON_IP:
+        protocol = f"{ethertype:#06x}"
+    else:
+        number = int(match[f.IP_PROTO.name], 0)
+        protocol = NUMBERED.get(number) or _ICMP_NAMES.get((ethertype, number), str(number))
+    return AuditEntryView(
+        direction="in" if inbound else "out",
+        peer=next(address for field, address in match.items() if field.endswith(("_src", "_dst"))),
+        protocol=protocol,
+        port=port if protocol in PORT_PROTOCOLS and (port or denial != Denial.INVALID) else None,
+        icmp_type=port if protocol in ICMP_PROTOCOLS else None,
+        kind=get_args(AuditKind)[denial],
+        reply=bool(reply),
+        count=count,
+    )
+
+
+class RecordFiles:
+    """The directory that has one file for each record. The methods raise ApplyError."""
+
+    def __init__(self, state_dir: Path) -> None:
+        self._directory = state_dir / "audit"
+
+    def load(self) -> dict[int, Record]:
+        """Return the stored records by cookie."""
+        records = {}
+        with self._translate_errors():
+            for path in self._directory.glob("*.json"):
+                try:
+                    record = Record.model_validate_json(path.read_bytes())
+                except ValidationError:
+                    LOG.warning("the audit record in %s is damaged, so its entries are lost", path)
+                    path.replace(path.with_suffix(".damaged"))
+                else:
+                    records[record_cookie(record.topology, record.interface)] = record
+        return records
+
+    def store(self, mark: int, record: Record | None) -> None:
+        """Write the record with the cookie `mark`, or delete its file if `record` is None."""
+        path = self._directory / f"{mark:016x}.json"
+        with self._translate_errors():
+            if record is None:
+                path.unlink(missing_ok=True)
+            else:
+                self._directory.mkdir(mode=0o700, exist_ok=True)
+                write_private(path, record.model_dump_json().encode())
+
+    def delete_all(self) -> None:
+        with self._translate_errors():
+            if self._directory.exists():
+                shutil.rmtree(self._directory)
+
+    @contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise ApplyError(
+                f"cannot access the audit records in {self._directory}: {error.strerror}",
+                "check the free space and the permissions of that directory",
+            ) from error
