@@ -148,6 +148,9 @@ def test_the_review_lists_the_effects_of_an_edit(page: Page) -> None:
         for section, expected in patterns.items():
             for pattern in expected:
                 expect(dialog.locator(f".plan-{section}")).to_contain_text(re.compile(pattern))
+        arrows = dialog.locator(".plan-traffic .impact-arrow").all()
+        assert len(arrows) >= len(patterns.get("traffic", ()))
+        assert len({str(arrow.bounding_box()) for arrow in arrows}) == len(arrows), "two arrows overlap"
         button(dialog, "Cancel").click()
 
     show(page, "edit/site")
@@ -175,7 +178,7 @@ def test_the_review_lists_the_effects_of_an_edit(page: Page) -> None:
         "nat": "192.0.2.10",
         "forwards": [{"port": 8080, "to": "web-1:80"}],
     }
-    expect_plan(yaml.safe_dump(document), traffic=["gained tcp 8080.*outside → web-1:eth0"])
+    expect_plan(yaml.safe_dump(document), traffic=["gained tcp 8080.*outside to web-1:eth0"])
 
 
 def test_audit_mode_is_set_on_a_declared_interface(page: Page) -> None:

@@ -33,11 +33,7 @@ function settingsPath(nic: Nic, base: AppliedFile): KeyPath {
       `Node ${nic.node} is not in the topology file. Change the node with 'vswitchctl node set'.`,
     );
   }
-  const path = ["nodes", nic.node, "interfaces"];
-  const name = nic.name.slice(nic.node.length + 1);
-  const keys = Object.keys(valueAt(base.text, path) ?? {});
-  // The name of a VM's interface is a MAC address, which the file may spell in capital letters.
-  return [...path, keys.includes(name) ? name : (keys.find((key) => key.toLowerCase() === name) ?? name)];
+  return ["nodes", nic.node, "interfaces", nic.name.slice(nic.node.length + 1)];
 }
 
 async function proposeSettings(base: AppliedFile, text: string, path: KeyPath) {

@@ -112,12 +112,17 @@ const cite = (source?: string | null) => source && <span class="soft"> ({source}
 
 function trafficEntry({ gained, traffic, source, to, pairs, nat_address: natAddress }: Traffic) {
   return (
-    <>
-      <Badge tone={gained ? "ok" : "bad"}>{gained ? "gained" : "lost"}</Badge> <b>{traffic}</b>: {source} →{" "}
-      {to}
-      {pairs > 1 && ` and ${count(pairs - 1, "more pair")}`}
-      {natAddress && ` (NAT address ${natAddress})`}
-    </>
+    <div class={`impact ${gained ? "impact-gained" : "impact-lost"}`}>
+      <span class="impact-arrow">
+        <Badge tone={gained ? "ok" : "bad"}>{gained ? "gained" : "lost"}</Badge> <b>{traffic}</b>
+        {natAddress && ` (NAT address ${natAddress})`}
+      </span>
+      <span class="visually-hidden"> from </span>
+      <span class="impact-end impact-source">{source}</span>
+      <span class="visually-hidden"> to </span>
+      <span class="impact-end">{to}</span>
+      {pairs > 1 && <span class="soft impact-more"> and {count(pairs - 1, "more pair")}</span>}
+    </div>
   );
 }
 
