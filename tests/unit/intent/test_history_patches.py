@@ -172,6 +172,6 @@ def test_summaries() -> None:
     )
     labelled = {**RICH["hosts"], "hv1": {**RICH["hosts"]["hv1"], "labels": {"rack": "new"}}}
     assert summary(form, form_of(rich(hosts=labelled), {})) == "host hv1 changed"
-    assert set(NOUNS) | {"name", "description", "expect"} == set(Topology.model_fields)
+    assert set(NOUNS) | {"name", "description", "expect", "sflow"} == set(Topology.model_fields)
     assert entity_summary(policy_change_set(rich(), CHANGES[0]), rich()) == "ACL web changed (1 rule)"
     assert entity_summary(policy_change_set(rich(), CHANGES[8]), rich()) == "group ends removed"

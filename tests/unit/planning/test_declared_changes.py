@@ -19,6 +19,7 @@ from vswitchctl.planning.declared.view import declared_plan
 
 EVERY_CLASS = """
 name: all
+sflow: {collectors: 192.0.2.9}
 hosts: {hv1: {routes: [{to: 10.9.0.0/24, via: 192.0.2.1}], labels: {rack: a}}}
 tenants: {red: {}}
 networks:
