@@ -24,22 +24,22 @@ from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
-from vswitchctl.pipeline.stages import Stage
-from vswitchctl.pipeline.tables import CLASSIFY, CT_FROM, OUTPUT, QOS_TO, Table
+from vswitchctl.pipeline.tables import CHECK_FROM, CHECK_TO, CLASSIFY, CT_FROM, OUTPUT, QOS_TO, Table
 
 NAMESPACE_ADDRESS, NAMESPACE_GATEWAY = IPv4Address("169.254.0.2"), IPv4Address("169.254.0.1")
 """The addresses on the link to a probe namespace. Routers drop link-local addresses, so no target has one."""
 
 NAMESPACE_MAC, _NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0002, 0x0E78_0000_0001
 
-NAMESPACE, FROM_NAMESPACE, REPLY, RELAYED, FORGED = 150, 140, 130, 120, 110
-"""The flow priorities in table check_from.
+DIVERTED = 140
+"""The lowest priority of the flows in table ct_from that divert probes and replies before any ACL applies."""
+
+NAMESPACE, REPLY, RELAYED = 150, 130, 120
+"""The flow priorities in table check_from. A forged probe matches no flow, and is dropped.
 
 - `NAMESPACE` is for the probes and the ARP requests of a probe namespace.
-- `FROM_NAMESPACE` drops all other packets of a probe namespace.
 - `REPLY` is for the packets with which a target replies to a probe.
 - `RELAYED` is for probes and replies that come from another bridge.
-- `FORGED` drops all other frames with the MAC address of a probing bridge.
 """
 
 KNOWN = 100
@@ -53,39 +53,6 @@ _NUMBER_IN_PORT = Bits(f.TCP_DST, _PORTS_PER_BRIDGE.bit_length() - 1, _NUMBER_BI
 _NUMBER_IN_MAC = Bits(f.ETH_DST, 0, _NUMBER_BITS, "dl_dst")
 
 _TCP: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IP_PROTO: f.PROTO_TCP}
-_MATCHES = frozenset(
-    {
-        "in_port",
-        "network",
-        "dl_src",
-        "dl_dst",
-        "dl_type",
-        "nw_proto",
-        "nw_src",
-        "nw_dst",
-        "tcp_src",
-        "tcp_dst",
-    }
-)
-
-CHECK_FROM = Table(
-    33,
-    "check_from",
-    matches=_MATCHES,
-    sets=frozenset({"network", "dl_src", "dl_dst", "nw_src", "output"})
-    | {"arp_op", "arp_sha", "arp_spa", "arp_tha", "arp_tpa"},
-    next=frozenset({"check_to"}),
-    purpose="Recognises the health checks of port forwards and their replies, and drops forged checks.",
-    stage=Stage.OUTBOUND_ACL,
-)
-CHECK_TO = Table(
-    41,
-    "check_to",
-    matches=_MATCHES,
-    sets=frozenset({"out_port", "dl_dst", "nw_dst", "output"}),
-    next=frozenset({"qos_to", "output"}),
-    purpose="Forwards each health check to its target, and each reply to the bridge that sent the check.",
-)
 
 
 class ProbedNetwork(NamedTuple):
@@ -160,21 +127,19 @@ def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
         set_field(f.ARP_TPA, int(NAMESPACE_ADDRESS)),
         in_port(),
     ]
-    # The compiler redirects this jump to table check_from, which starts the stage of table ct_from.
-    yield flow(CLASSIFY, KNOWN, {f.IN_PORT: port.ofport}, goto=CT_FROM, cookie=mark)
+    yield flow(CLASSIFY, KNOWN, {f.IN_PORT: port.ofport}, goto=CHECK_FROM, cookie=mark)
     arp: Match = {f.IN_PORT: port.ofport, f.ETH_TYPE: f.ETH_TYPE_ARP}
     yield flow(CHECK_FROM, NAMESPACE, arp, arp_reply, cookie=mark)
-    yield flow(CHECK_FROM, FROM_NAMESPACE, {f.IN_PORT: port.ofport}, cookie=mark)
 
 
 def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
     network, mark = links.network, cookie(links.network.owner)
     # Each field has its own priority, because OpenFlow does not define the order of overlapping flows.
-    for offset, field in enumerate((f.ETH_SRC, f.ETH_DST)):
+    for offset, field in enumerate((f.ETH_SRC, f.ETH_DST), 1):
         match: Match = {NETWORK: network.tag, field: (network.first_mac, _MAC_MASK)}
-        yield flow(CHECK_FROM, FORGED + offset, match, cookie=mark)
-        for ofport in links.ofports:
-            yield flow(CHECK_FROM, RELAYED + offset, {**match, f.IN_PORT: ofport}, goto=CHECK_TO, cookie=mark)
+        yield flow(CT_FROM, DIVERTED + offset, match, goto=CHECK_FROM, cookie=mark)
+    for ofport in links.ofports:
+        yield flow(CHECK_FROM, RELAYED, {NETWORK: network.tag, f.IN_PORT: ofport}, goto=CHECK_TO, cookie=mark)
     for number, ofport in links.returns:
         match = {NETWORK: network.tag, f.ETH_DST: network.first_mac + number, **_TCP}
         yield flow(CHECK_TO, KNOWN, match, [load(OUT_PORT, ofport)], OUTPUT, cookie=mark)
@@ -201,10 +166,10 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
     if target.ofport is not None:
         yield flow(CHECK_TO, KNOWN, probe, [load(OUT_PORT, target.ofport)], QOS_TO, cookie=mark)
     if target.edge_ofport is not None:
+        from_target: Match = {**reply, f.IN_PORT: target.edge_ofport}
+        yield flow(CT_FROM, DIVERTED, from_target, goto=CHECK_FROM, cookie=mark)
         actions = [set_field(f.ETH_DST, network.first_mac), move(_NUMBER_IN_PORT, _NUMBER_IN_MAC)]
-        yield flow(
-            CHECK_FROM, REPLY, {**reply, f.IN_PORT: target.edge_ofport}, actions, CHECK_TO, cookie=mark
-        )
+        yield flow(CHECK_FROM, REPLY, from_target, actions, CHECK_TO, cookie=mark)
         if target.ofport is not None and target.ofport != target.edge_ofport:
             relayed: Match = {**probe, f.IN_PORT: target.ofport}
             yield flow(

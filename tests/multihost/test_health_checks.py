@@ -14,9 +14,9 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.scenarios.health_checks import (
     WebServer,
+    assert_targets_within_five_seconds,
     lasting_connections,
     wait_for_targets,
-    within_five_seconds,
 )
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.topology.load import load
@@ -70,8 +70,7 @@ def working_targets(lab: Lab) -> set[str]:
 
 def check_power_cut(lab: Lab, host: str, remaining: set[str]) -> None:
     lab.machine(host).cut_power()
-    with within_five_seconds(f"power cut of {host}"):
-        wait_for_targets(Site(lab).namespace("router"), 80, remaining, timeout=0.1)
+    assert_targets_within_five_seconds(Site(lab).namespace("router"), 80, remaining)
 
 
 @pytest.mark.alone

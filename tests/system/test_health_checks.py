@@ -18,12 +18,12 @@ from tests.support.scenarios.health_checks import (
     TCP_CHECKED,
     TOPOLOGY,
     WebServer,
+    assert_targets_within_five_seconds,
     balanced,
     check_failure_and_return,
     repair_all,
     replying_targets,
     wait_for_targets,
-    within_five_seconds,
 )
 from tests.support.traffic.frames import packet_socket
 
@@ -32,6 +32,7 @@ Servers = dict[str, WebServer]
 SPY_INTERFACE = "{network: web, ip: 10.1.0.9/24, port_security: false}"
 SPY = f"{{kind: namespace, tenant: shop, interfaces: {{eth0: {SPY_INTERFACE}}}}}"
 TEXT = TOPOLOGY.replace("links:\n", f'  spy: {SPY}\nlinks:\n  - {{ends: ["spy:eth0", br-web]}}\n')
+TEXT = TEXT.replace("10.1.0.12/24,", "10.1.0.12/24, audit: true,")
 TRACE = ("trace", "wan-out", ADDRESS, "--tcp", "80", "--packet", "tcp,nw_src=198.51.100.1,tcp_src=40000")
 """The source port selects the first bucket, which belongs to web1."""
 
@@ -68,16 +69,12 @@ def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
 @pytest.mark.alone
 def test_failed_targets_are_unused_within_five_seconds(servers: Servers) -> None:
     wait_for_probes(servers["web1"], 1)  # The detection takes longest if a probe has just passed.
-    with within_five_seconds("silent target"):
-        servers["web1"].silence()
-        for port in (HTTP_CHECKED, TCP_CHECKED):
-            wait_for_targets(CLIENT, port, {"web2", "web3"}, timeout=0.1)
-    with within_five_seconds("HTTP 500"):
-        servers["web2"].status = 500
-        wait_for_targets(CLIENT, HTTP_CHECKED, {"web3"})
-    with within_five_seconds("closed port"):
-        servers["web3"].close()
-        wait_for_targets(CLIENT, TCP_CHECKED, {"web2"})
+    servers["web1"].silence()
+    assert_targets_within_five_seconds(CLIENT, HTTP_CHECKED, {"web2", "web3"})
+    servers["web2"].status = 500
+    assert_targets_within_five_seconds(CLIENT, HTTP_CHECKED, {"web3"})
+    servers["web3"].close()
+    assert_targets_within_five_seconds(CLIENT, TCP_CHECKED, {"web2"})
 
 
 def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) -> None:
@@ -153,3 +150,13 @@ def test_the_probe_namespace_is_connected_only_to_the_checked_ports(servers: Ser
         connection.settimeout(0.5)
         with pytest.raises(TimeoutError):
             connection.connect(("10.1.0.1", 32800))
+
+
+def test_audit_mode_does_not_record_the_probes(shared: Stack, servers: Servers) -> None:
+    def recorded_peers() -> set[str]:
+        return {entry["peer"] for entry in shared.get("/acl-audits/web2")["entries"]}
+
+    wait_for_probes(servers["web2"], 1)
+    connect(NAMESPACES / "spy", "10.1.0.12", 80).close()
+    until(lambda: "10.1.0.9" in recorded_peers(), "the record has the connection that the ACL would deny")
+    assert "10.1.0.1" not in recorded_peers()

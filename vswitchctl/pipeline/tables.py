@@ -25,6 +25,8 @@ __all__ = [
     "BOND",
     "BPDUS",
     "BY_ID",
+    "CHECK_FROM",
+    "CHECK_TO",
     "CLASSIFY",
     "COMMIT_FROM",
     "COMMIT_TO",
@@ -122,7 +124,7 @@ CLASSIFY = Table(
     sets=frozenset({"network", "learn", "no_flood", "vlan_vid", "mesh", "output", "learn:bpdus"})
     | {"dl_src", "dl_dst", "controller"},
     next=frozenset({"underlay", "bond", "lan_from", "port_security", "arp_nd", "qos_from", "ct_from"})
-    | {"source_address", "mirror_from", "mirror_reply"},
+    | {"source_address", "check_from", "mirror_from", "mirror_reply"},
     purpose=(
         "Selects the packet's network from the ingress port and the VLAN tag, or from the tunnel ID. "
         "Removes the VLAN tag."
@@ -271,17 +273,38 @@ _COMMIT_MATCHES = frozenset(
     {"zone", "denied", "rejected", "flooded", "asking", "ct_state", "ct_mark", "dl_type", "dl_dst"}
     | {"nw_proto", "tcp_src", "tcp_dst", "tcp_flags", "udp_dst", "stateless_denied"}
 )
+_CHECK_MATCHES = frozenset(
+    {"in_port", "network", "dl_src", "dl_dst", "dl_type"}
+    | {"nw_proto", "nw_src", "nw_dst", "tcp_src", "tcp_dst"}
+)
 
 CT_FROM = Table(
     40,
     "ct_from",
-    matches=_CT_MATCHES | {"in_port"},
+    matches=_CT_MATCHES | _CHECK_MATCHES,
     sets=frozenset({"zone", "ct", "scratch"}),
-    next=_AUDIT | {"acl_set_from", "gateway"},
+    next=_AUDIT | {"check_from", "acl_set_from", "gateway"},
     purpose=(
         "Sends the outbound packets of an interface with ACLs through conntrack, in the conntrack zone of "
         "that interface."
     ),
+)
+CHECK_FROM = Table(
+    41,
+    "check_from",
+    matches=_CHECK_MATCHES,
+    sets=frozenset({"network", "dl_src", "dl_dst", "nw_src", "output"})
+    | {"arp_op", "arp_sha", "arp_spa", "arp_tha", "arp_tpa"},
+    next=frozenset({"check_to"}),
+    purpose="Admits the health checks of port forwards and their replies, and drops forged health checks.",
+)
+CHECK_TO = Table(
+    42,
+    "check_to",
+    matches=_CHECK_MATCHES,
+    sets=frozenset({"out_port", "dl_dst", "nw_dst", "output"}),
+    next=frozenset({"qos_to", "output"}),
+    purpose="Forwards each health check to its target, and each reply to the bridge that sent the check.",
 )
 ACL_SET_FROM = Table(
     45,
@@ -733,7 +756,7 @@ TABLES: tuple[Table, ...] = (
     *(CLASSIFY, UNDERLAY, BOND, LAN_FROM, PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS),
     *(ARP_ND, ND_ANSWER),
     *(QOS_FROM, QOS_FROM_PACKETS, STORM),
-    *(CT_FROM, ACL_SET_FROM, ACL_FROM, COMMIT_FROM),
+    *(CT_FROM, CHECK_FROM, CHECK_TO, ACL_SET_FROM, ACL_FROM, COMMIT_FROM),
     *(NAT_OUT_DONE, NAT_IN_DONE),
     *(GATEWAY, GATEWAY_ND, ROUTE, MTU, NEIGHBOUR),
     *(FLOATING, FLOATING_LEARNED, FLOATING_KNOWN, NAT_IN, NAT_FRAGMENTS),

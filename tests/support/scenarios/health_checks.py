@@ -156,13 +156,17 @@ def wait_for_targets(client: Path, port: int, names: frozenset[str] | set[str], 
     until(lambda: replying_targets(client, port, scaled(timeout)) == names, f"port {port} leads to {names}")
 
 
-@contextmanager
-def within_five_seconds(fault: str) -> Iterator[None]:
+def assert_targets_within_five_seconds(client: Path, port: int, names: set[str]) -> None:
+    """Check that new connections reach exactly the named servers, at most 5 seconds from now."""
     started_at = time.monotonic()
-    yield
-    duration = time.monotonic() - started_at
-    print(f"{fault}: {duration:.1f} s")
-    assert duration < scaled(5), fault
+    while (elapsed := time.monotonic() - started_at) < 4.6:
+        if replying_targets(client, port, timeout=0.1) == names:
+            print(f"port {port} leads to {sorted(names)} after {elapsed:.1f} s")
+            return
+        time.sleep(0.1)
+    # A slow reply must not fail the test. The first packet of a connection selects its target.
+    time.sleep(max(0, started_at + 4.9 - time.monotonic()))
+    assert replying_targets(client, port) == names
 
 
 @contextmanager

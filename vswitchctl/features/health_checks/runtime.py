@@ -41,9 +41,15 @@ class TargetMonitor(Worker, Watcher):
         self._context = context
         self._prober: Prober | None = None
         self._lock = threading.Lock()
-        self._states = dict(context.loop.snapshot().fact(TARGET_STATES))
+        self._states: dict[ProbeKey, TargetState] = {}
         self._last_results: dict[ProbeKey, ProbeResult] = {}
-        self._saved = context.loop.snapshot().fact(FAILED_PROBES)
+        self._saved = frozenset[ProbeKey]()
+
+    def start(self) -> None:
+        """Start the worker with the failures that the daemon has restored."""
+        restored = self._context.loop.snapshot().fact(TARGET_STATES)
+        self._states, self._saved = dict(restored), frozenset(restored)
+        super().start()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker after a reconcile pass, unless this host has no health checks."""
@@ -85,10 +91,10 @@ class TargetMonitor(Worker, Watcher):
         with self._lock:
             states = dict(self._states)
         failures = {key: state.failure for key, state in states.items() if state.failure}
-        failed = frozenset(failures)
+        failed, failed_before = frozenset(failures), snapshot.fact(FAILED_PROBES)
         loop.submit(TARGET_STATES, states)
         loop.submit(FAILED_PROBES, failed)
-        for key in sorted((failed ^ snapshot.fact(FAILED_PROBES)) & states.keys()):
+        for key in sorted((failed ^ failed_before) & states.keys()):
             self._record_event(key, Owner(key.topology, probes[key].entity), states[key].failure)
         if failed != self._saved:
             try:

@@ -67,8 +67,8 @@ def _parse_ports(value: object) -> object:
 def _parse_check(value: object) -> str:
     if not isinstance(value, str) or not re.fullmatch(_CHECK, value):
         raise ValueError(
-            "a health check must be 'tcp' or an HTTP path of at most 255 characters, e.g. /healthz; "
-            "percent-encode spaces and other special characters"
+            "not a valid health check; write 'tcp', or a percent-encoded HTTP path of at most 255 "
+            "characters, e.g. /healthz"
         )
     return value if value.startswith("/") else "tcp"
 
