@@ -3,31 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
 
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.lab.member_and_host import pair, status_of
 from tests.support.samples.encrypted_site import encrypted_site
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.migration_grants import GrantedRequest
 
-PKI, DATABASE = "/var/lib/vswitchctl/pki", "/run/vswitchctl/intent.sock"
+__all__ = ["pair"]
+
+DATABASE = "/run/vswitchctl/intent.sock"
 MIGRATION, EVACUATION = "/api/v1/vms/mover/migration", "/api/v1/evacuation"
-
-
-@pytest.fixture(scope="module")
-def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    file = tmp_path_factory.mktemp("remote") / "site.json"
-    file.write_text(json.dumps(encrypted_site(encryption="none")))
-    lab = Lab(file)
-    try:
-        lab.up()
-        yield lab
-    finally:
-        lab.down()
 
 
 def await_mover(lab: Lab, host: str) -> None:
@@ -35,17 +25,6 @@ def await_mover(lab: Lab, host: str) -> None:
     until(lambda: lab.succeeds(host, *ping), f"the namespace sends from {host}")
     other = "hv1" if host == "hv2" else "hv2"
     until(lambda: "mover" not in lab.run(other, "ip", "netns"), f"the namespace has left {other}")
-
-
-def status_of(lab: Lab, request: GrantedRequest, secret: str = "") -> int:
-    """Send a request with the sender's host certificate, and return the HTTP status."""
-    status = lab.run(
-        request.sender, "curl", "-sS", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}",
-        "--cacert", f"{PKI}/ca.crt", "--cert", f"{PKI}/host.crt", "--key", f"{PKI}/host.key",
-        "-H", f"{GRANT_HEADER}: {secret}", "--json", json.dumps({"to": request.sender}),
-        "-X", request.method, f"https://{request.recipient}:6644{request.path}",
-    )  # fmt: skip
-    return int(status)
 
 
 def test_only_a_member_moves_the_endpoint_of_another_host(pair: Lab) -> None:

@@ -23,6 +23,7 @@ from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import (
     acl_audits,
     acl_counters,
+    capture,
     connections,
     doctor,
     events,
@@ -73,6 +74,7 @@ ROUTE_MODULES = (
     live_migration,
     migration_history,
     trace,
+    capture,
     connections,
     health,
     doctor,

@@ -27,6 +27,7 @@ from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.acl.views import AclCounterService
 from vswitchctl.features.audit.recorder import Recorder
 from vswitchctl.features.audit.service import AuditService
+from vswitchctl.features.capture.service import CaptureService
 from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
@@ -125,6 +126,7 @@ class Host:
         self.health, self.fault_detectors = create_health_checks(sources, process_problems)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.live_drops = LiveService(self.flows, loop, appctl)
+        self.captures = CaptureService(loop, store, local_store, peers)
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)
         self.counters = CounterService(self.flows, loop)

@@ -34,6 +34,7 @@ TAGS: Final = {
     "qos": "QoS profiles, which define rate limits.",
     "flows": "OpenFlow flows, each with the object and the line of the topology file that produced the flow.",
     "trace": "Trace the path of a packet, and find the rule that allows or drops the packet.",
+    "captures": "Capture the packets of a VM or namespace on any host.",
     "vms": "The VMs that libvirt manages.",
     "migrations": (
         "The history of VM migrations, including the connection tracking entries that were copied to the "

@@ -56,6 +56,7 @@ SECTIONS: Final = {
         "doctor": "doctor",
         "ui": "ui",
         "events": "events",
+        "capture": "capture",
         "top": "top",
         "acls": "acl_counters",
         "conns": "conns",

@@ -1,4 +1,4 @@
-"""Store the grants with which a database member proves that it may control another host's migrations.
+"""Store the grants with which a database member proves that it may migrate or capture on another host.
 
 Only members can write the table of grants. A grant is the hash of a random secret and of one request, so
 the hosts that read the table cannot use the grant.
@@ -63,8 +63,8 @@ class MigrationGrantStore(IntentClient):
         finally:
             try:
                 self._connection.execute(_DeleteGrantCommand(request.digest(secret)))
-            except VswitchctlError as error:  # The migration has already started, and must continue.
-                LOG.warning("cannot delete the temporary permission for a migration: %s", error)
+            except VswitchctlError as error:  # The migration or capture has started, and must continue.
+                LOG.warning("cannot delete the temporary permission for a migration or capture: %s", error)
 
     def is_granted(self, request: GrantedRequest, secret: str) -> bool:
         """Return whether a member has permitted the request. Wait briefly if the grant is still unknown."""

@@ -18,6 +18,7 @@ from typing import Any
 
 from prometheus_client import Metric
 
+from tests.support.api.memory_captures import MemoryCaptures
 from vswitchctl.api.examples import EXAMPLES
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
@@ -213,6 +214,7 @@ class MemoryService(DeclaredService):
             observe=lambda name: LivenessView(name=name, seen=False),
             release=lambda domain: ReleaseView(domain=self._domain(domain), uuid="", nics=()),
         )
+        self.captures = MemoryCaptures()
         self.find_source_host = lambda _name: self.name
         self.remote_migrations = lambda _host: self.migration
         self.migration = Capability(

@@ -73,6 +73,8 @@ OPERATIONS = {
     "delete_acl": "DELETE /topologies/{topology}/acls/{name}",
     "list_flows": "GET /flows",
     "trace_packet": "POST /trace",
+    "capture_packets": "POST /captures/{endpoint}",
+    "stop_capture": "POST /captures:stop",
     "ask_switch": "POST /trace/switch",
     "list_vms": "GET /vms",
     "list_libvirt_networks": "GET /vms:networks",
@@ -116,6 +118,7 @@ SILENT = {
     "get_topology_schema",
     *("follow_operation", "follow_dropped_packets", "scrape_metrics", "get_topology_text"),
     *("attach_nic", "detach_nic", "revoke_token", "abort_migration", "abort_evacuation"),
+    "stop_capture",
     "forget_host",
 }
 """Calls without an answer to show: streams, text, and 204."""

@@ -41,6 +41,11 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "trace web1 db1 --tcp 5432": "Trace a TCP connection.",
         "trace web1 --live": "Show the packets that are dropped.",
     },
+    "capture": {
+        "capture web1": "Print packets until you press Ctrl-C.",
+        "capture web1 icmp --count 10": "Print ten ICMP packets.",
+        "capture web1 -w web1.pcap": "Write a file for Wireshark.",
+    },
     "verify": {
         "verify site": "Check the flows of a topology.",
         "verify site.yaml --probe": "Also send real packets.",

@@ -1,0 +1,1 @@
+"""Run tcpdump, and read the pcap format."""

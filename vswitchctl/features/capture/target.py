@@ -1,0 +1,121 @@
+"""Find the interface that a capture names, the hosts that it can run on, and its network device."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES, vm_facts
+from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
+from vswitchctl.model.state.domains import VifKey
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at
+from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move, split_end
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.current_hosts import find_destination_hosts
+from vswitchctl.topology.similar_names import suggest_name
+
+
+@dataclass(frozen=True)
+class Target:
+    """The interface of a VM or namespace whose packets are captured."""
+
+    name: str
+    """The full name of the interface, such as 'shop/web1:eth0'."""
+    host: str
+    """The host that has the interface now."""
+    destinations: tuple[str, ...]
+    """The other hosts to which the interface can migrate."""
+    nic: VifKey | None = None
+    vlan: int = 0
+    """The tag of a VM's VLAN interface, which shares the TAP device of its NIC."""
+    veths: tuple[str, ...] = ()
+    """The names that the veth device of a namespace can have on this host, one for each bridge."""
+
+    def restrict_filter(self, expression: str) -> str:
+        """Return a filter that selects only this interface's packets on the device."""
+        if not self.vlan:
+            return expression
+        return f"vlan {self.vlan} and ({expression})" if expression.strip() else f"vlan {self.vlan}"
+
+    def find_device_names(self, loop: LoopHandle) -> tuple[str, ...]:
+        """Return the possible devices on this host. Raise UserError if the NIC has no TAP device."""
+        if self.nic is None or loop.domains is None:
+            return self.veths
+        observed, last_pass = loop.domains.read(), loop.snapshot().last_pass
+        vms = [vm for vm in observed.domains if self.nic.domain in (vm.name, vm.uuid)]
+        nics = [
+            nic
+            for vm in vms
+            if vm.active and vm.uri not in observed.silent
+            for nic in vm.interfaces
+            if nic.mac == self.nic.mac
+        ]
+        if nics and nics[0].type not in TAP_INTERFACE_TYPES:
+            raise UserError(
+                f"cannot capture '{self.name}', because a NIC of type '{nics[0].type}' has no TAP device",
+                "run tcpdump inside the VM",
+            )
+        is_unknown = not nics and (observed.silent or any(vm.unread for vm in vms))
+        if is_unknown and last_pass.netlink and last_pass.ovs:
+            # While libvirt does not reply, the ownership marks identify the TAP device.
+            return (vm_facts(observed, last_pass.netlink, last_pass.ovs).vif(self.nic).device,)
+        return tuple(nic.device for nic in nics)
+
+
+def find_target(intent: Intent, text: str, local_host: str) -> Target:
+    """Return the interface with a name such as 'web1' or 'shop/web1:eth0'. Raises NotFound and UserError."""
+    stored, end = _find_interface(intent, text)
+    topology, (node_name, interface) = stored.topology, split_end(end)
+    name, node = f"{topology.name}/{end}", topology.nodes[node_name]
+    host = placement(topology).get(node_name) or stored.home or local_host
+    reachable_hosts = find_destination_hosts(topology, node_name) if may_move(node) else frozenset[str]()
+    destinations = tuple(sorted(reachable_hosts - {host}))
+    if isinstance(node, Vm):
+        return Target(name, host, destinations, VifKey(node.domain, nic_of(interface)), tag_of(interface))
+    bridges = {key for key, other in topology.nodes.items() if type(other) in (Bridge, LinuxBridge)}
+    if not any(own_end == end and peer in bridges for own_end, peer, _ in links_of(topology, node_name)):
+        raise UserError(
+            f"cannot capture '{name}', because the interface is not linked to a bridge",
+            f"on host '{host}', run: ip netns exec {node_name} tcpdump -n -i {interface}",
+        )
+    veths = (device_name(topology.name, end, bridge) for bridge in bridges & nodes_at(stored, local_host))
+    return Target(name, host, destinations, veths=tuple(veths))
+
+
+def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
+    matches = vm_endpoints(intent, text) or [
+        (stored, end)
+        for stored, node in named_nodes(intent, text)
+        for end in _list_interfaces(stored, node)
+        if text.rpartition("/")[2] in (node, end)
+    ]
+    if not matches:
+        ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
+        names = ends if ":" in text else {split_end(end)[0] for end in ends}
+        raise unknown_vm(intent, text) or NotFound(
+            f"'{text}' is not the name of a VM, a namespace or one of their interfaces",
+            suggest_name(text, names, "the endpoints are:")
+            or "to list the interfaces, run: vswitchctl show interfaces",
+        )
+    by_name = {f"{stored.topology.name}/{end}": (stored, end) for stored, end in matches}
+    # The capture of a VM's NIC includes the packets of the NIC's VLAN interfaces.
+    choices = [
+        name
+        for name, (stored, end) in by_name.items()
+        if type(stored.topology.nodes[split_end(end)[0]]) is not Vm or carrier_of(name) not in by_name
+    ]
+    if len(choices) > 1:
+        raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")
+    return by_name[choices[0]]
+
+
+def _list_interfaces(stored: Stored, name: str) -> list[str]:
+    node = stored.topology.nodes[name]
+    if not isinstance(node, EndpointNode):
+        return []
+    nics = node.nics if isinstance(node, Vm) else ()
+    return [f"{name}:{interface}" for interface in dict.fromkeys((*nics, *node.interfaces))]
