@@ -28,7 +28,7 @@ def test_two_migrations_cause_no_gap_and_no_duplicate(hosts: GuestLab, tmp_path:
                 hosts.migrate("db", source, destination)
                 ping.await_replies()
         until(lambda: not hosts.left("hv2", "db"), "hv2 has deleted the port of the VM")
-        output = capture.interrupt()
+        output = capture.stop()
     assert re.findall(r"capturing .* host '(\w+)'", output) == ["hv1", "hv2", "hv1"], output
     assert_has_each_answered_ping_once(file, ping.output, 150)
     assert not find_tcpdumps()

@@ -52,7 +52,7 @@ def test_tcpdump_listens_before_a_new_device_carries_traffic(pair: Lab, tmp_path
             for host in ("hv1", "hv2"):
                 pair.run("hv1", "vswitchctl", "migrate", "mover", "--to", host)
                 ping.await_replies()
-        capture.interrupt()
+        capture.stop()
     assert_has_each_answered_ping_once(file, ping.output, 150)
 
 
@@ -60,7 +60,7 @@ def test_an_ordinary_host_reports_that_it_cannot_follow_its_endpoint(pair: Lab) 
     with started(pair.process("hv2", "vswitchctl", "capture", "mover", "udp port 9")) as capture:
         pair.run("hv1", "vswitchctl", "migrate", "mover", "--to", "hv1")
         capture.wait_for("warning: packets of host 'hv1' may be missing: host 'hv2' is not a member")
-        assert "note: the capture cannot follow a migration to host 'hv1'" in capture.interrupt(exit_code=1)
+        assert "note: the capture cannot follow a migration to host 'hv1'" in capture.stop(exit_code=1)
 
 
 def test_a_lost_host_is_reported_and_connected_again(pair: Lab) -> None:
@@ -74,4 +74,4 @@ def test_a_lost_host_is_reported_and_connected_again(pair: Lab) -> None:
         capture.wait_for("note: capturing")
         pair.run("hv1", "ip", "netns", "exec", "one", "ping", "-c1", "-w60", "10.1.0.2")
         capture.wait_for("ICMP echo reply")
-        capture.interrupt(exit_code=1)
+        capture.stop(exit_code=1)

@@ -56,7 +56,7 @@ def test_packets_are_printed_as_they_arrive(site: Stack) -> None:
     with capturing(site, "icmp", "and", "src", SERVER) as capture:
         assert pings("client", SERVER)
         capture.wait_for("IP 10.1.0.1 > 10.1.0.2: ICMP echo reply")
-        assert "1 packet captured, 0 dropped" in capture.interrupt()
+        assert "1 packet captured, 0 dropped" in capture.stop(number=signal.SIGINT)
 
 
 def test_the_time_limit_ends_an_idle_capture(site: Stack) -> None:
@@ -67,10 +67,10 @@ def test_the_time_limit_ends_an_idle_capture(site: Stack) -> None:
 
 def test_standard_output_and_the_api_deliver_plain_pcap(site: Stack, tmp_path: Path) -> None:
     with pinging("client", SERVER, "-c", "1000"), site.http() as http:
-        piped = subprocess.check_output([*COMMAND, "server", "icmp", "-c3", "-s60", "-w", "-"], env=site.env)
-        options = {"filter": "icmp", "count": 3, "snaplen": 60, "format": "pcap"}
+        piped = subprocess.check_output([*COMMAND, "server", "icmp", "-c3", "-s64", "-w", "-"], env=site.env)
+        options = {"filter": "icmp", "count": 3, "snaplen": 64, "format": "pcap"}
         downloaded = http.post("/captures/server", json=options).raise_for_status().content
-    assert len(piped) == len(downloaded) == 24 + 3 * (16 + 60) and piped[:24] == downloaded[:24]
+    assert len(piped) == len(downloaded) == 24 + 3 * (16 + 64) and piped[:24] == downloaded[:24]
     (tmp_path / "both.pcap").write_bytes(piped + downloaded[24:])
     assert read_echoes(tmp_path / "both.pcap").total() == 6
 
@@ -109,7 +109,7 @@ def test_packets_that_the_kernel_drops_are_reported(site: Stack) -> None:
             ping_server(500, "-q")
         finally:
             os.kill(tcpdump, signal.SIGCONT)
-        assert re.search(r"captured, [1-9]\d* dropped", capture.interrupt(exit_code=1))
+        assert re.search(r"captured, [1-9]\d* dropped", capture.stop(exit_code=1))
 
 
 def test_a_failed_tcpdump_is_reported_and_restarted(site: Stack) -> None:
@@ -118,7 +118,7 @@ def test_a_failed_tcpdump_is_reported_and_restarted(site: Stack) -> None:
         capture.wait_for("warning: packets may be missing, because tcpdump had to be restarted")
         assert pings("client", SERVER)
         capture.wait_for("ICMP echo reply")
-        capture.interrupt(exit_code=1)
+        capture.stop(exit_code=1)
 
 
 def test_an_incomplete_pcap_download_fails(site: Stack) -> None:
@@ -157,6 +157,5 @@ def test_an_idle_tcpdump_does_not_survive_the_daemon(site: Stack, number: int) -
             assert "error: " in capture.wait(exit_code=1)
             await_no_tcpdump()
             assert wait_exit(daemon, PATIENCE)
-            print(capture.output, site.log()[-1500:])
         finally:
             site.cli("up")

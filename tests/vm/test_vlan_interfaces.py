@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from concurrent.futures import ThreadPoolExecutor
+
 from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 
@@ -40,6 +43,14 @@ def fetches(host: Hypervisor, tag: int, patience: int = 30) -> bool:
     return host.succeeds("ip", "netns", "exec", f"c{tag}", "python3", "-c", probe)
 
 
+def capture_pings(host: Hypervisor, stack: HypervisorStack, *arguments: str) -> set[tuple[int, str]]:
+    """Ping the VM in two VLANs, and return the VLAN and the ICMP type of each captured packet."""
+    with ThreadPoolExecutor() as pool:
+        capture = pool.submit(stack.cli, "capture", *arguments, "--count", "8", "--seconds", "60")
+        until(lambda: reaches(host, FIRST) and reaches(host, SECOND) and capture.done(), "the capture ends")
+    return {(int(tag), kind) for tag, kind in re.findall(r"IP 10\.(\d+).* echo (\w+)", capture.result())}
+
+
 def test_each_vlan_of_a_nic_is_an_endpoint(host: Hypervisor, stack: HypervisorStack) -> None:
     host.define("fw", Nic(MAC))
     stack.apply_text(topology())
@@ -57,6 +68,12 @@ def test_each_vlan_of_a_nic_is_an_endpoint(host: Hypervisor, stack: HypervisorSt
 
     configured = {f"fw:{MAC}.{tag}" for tag in (FIRST, SECOND, LAST)}
     until(lambda: working_interfaces() == configured, "only the configured VLANs are reported as working")
+
+    assert capture_pings(host, stack, f"fw:{MAC}.{SECOND}", "icmp") == {
+        (SECOND, "request"),
+        (SECOND, "reply"),
+    }
+    assert {tag for tag, _ in capture_pings(host, stack, "fw", "vlan and icmp")} == {FIRST, SECOND}
 
     # The first one's ACL allows pings alone, and the others have none.
     assert not fetches(host, FIRST, patience=3)

@@ -9,6 +9,7 @@ from typing import Final
 
 from vswitchctl.model.topology import PortGroup
 from vswitchctl.model.views import audit, objects, recovery
+from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.topology_file import TopologyFileView
 
@@ -34,6 +35,11 @@ OBJECT_EXAMPLES: Final[tuple[View, ...]] = (
         kind="namespace", tenant="red", network="red-web", host="hv1", linked_to="br-web",
         mac=MAC, addresses=("10.1.0.11/24",), acls=("web",), qos="gold",
         status=Status.IN_SYNC,
+    ),
+    CaptureRequest(filter="tcp port 80", seconds=10),
+    CaptureUpdate(
+        id="Zk3v9QpX1sLr7TbW0yHn5cJd2mAe8uGo", endpoint="web/web1:eth0", hosts=("hv1",),
+        pcap="1MOyoQIABAAAAAAAAAAAAAAABAABAAAA",
     ),
     objects.PortGroupView(
         topology="web", name="red-web/servers", entity="networks/red-web/servers", source="web.yaml:5",

@@ -55,7 +55,7 @@ def capture(
     ] = None,
     snaplen: Annotated[
         int | None,
-        typer.Option("--snaplen", "-s", metavar="BYTES", help="Keep only this many bytes of each packet."),
+        typer.Option("--snaplen", "-s", metavar="BYTES", help="Keep at most this many bytes of each packet."),
     ] = None,
     json: JsonOption = False,
 ) -> None:
@@ -144,8 +144,9 @@ def _copy_updates(
     has_warnings = False
     # A write would reveal that the reader of a pipe has exited, but an idle capture writes nothing.
     closed_pipes = poll()
-    for file in filter(None, (sys.__stdout__, output)):
-        closed_pipes.register(file, POLLERR)
+    for file in (sys.__stdout__, output):
+        if file is not None:
+            closed_pipes.register(file, POLLERR)
     for update in updates:
         if any(events & POLLERR for _, events in closed_pipes.poll(0)):
             raise BrokenPipeError

@@ -37,8 +37,9 @@ class Background:
         assert self.process.wait(PATIENCE) == exit_code, self.output
         return self.output
 
-    def interrupt(self, exit_code: int = 0) -> str:
-        self.process.send_signal(signal.SIGINT)
+    def stop(self, exit_code: int = 0, number: int = signal.SIGTERM) -> str:
+        """Send a signal and wait. SIGINT does not reach a command on a lab host."""
+        self.process.send_signal(number)
         return self.wait(exit_code)
 
 
@@ -82,7 +83,7 @@ class FastPing:
         with started(lab.process(host, "sh", "-c", f"echo ready; exec {ping} >{self._log}"), "ready") as job:
             self.await_replies()
             yield
-            job.interrupt()
+            job.stop(128 + signal.SIGTERM)
 
     @property
     def output(self) -> str:

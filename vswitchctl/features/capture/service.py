@@ -8,7 +8,7 @@ from typing import Final
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.tcpdump.program import check_filter
-from vswitchctl.errors import Conflict, NotFound, VswitchctlError
+from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.capture.remote_host import RemoteCapture
 from vswitchctl.features.capture.session import CaptureSession
 from vswitchctl.features.capture.stream import CaptureStream
@@ -82,8 +82,6 @@ class CaptureService(Watcher):
         try:
             session.run()
             reason = ""
-        except VswitchctlError as error:
-            reason = str(error)
         finally:
             self._end(session, reason)
 

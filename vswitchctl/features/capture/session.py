@@ -72,12 +72,10 @@ class CaptureSession:
                 self._remotes[host] = self._connect(host, self._request, self.stream)
 
     def run(self) -> None:
-        """Follow the endpoint until the capture ends. Raise Unreachable if the daemon stops first."""
+        """Follow the endpoint until the capture ends."""
         deadline = time.monotonic() + (self._request.seconds or inf)
         while not self.stream.stopping.is_set() and (remaining := deadline - time.monotonic()) > 0:
             self.stream.stopping.wait(min(CHECK_INTERVAL, remaining))
-            if self._loop.stopping:
-                raise Unreachable(f"the daemon of host '{self._loop.host}' is stopping")
             self._follow_topology()
             self.local.refresh()
         if self._loop.host in self.stream.hosts and self.stream.packets != self._request.count:
@@ -103,8 +101,8 @@ class CaptureSession:
         if remote := self._remotes.get(host):
             if not was_known:
                 remote.warn("the endpoint arrived before the capture was connected to the host")
-            elif error := remote.error:
-                remote.warn(str(error))
+            elif failure := remote.error:
+                remote.warn(str(failure))
 
     def stop(self) -> None:
         """End the capture on all hosts, and wait for their last packets."""

@@ -29,7 +29,7 @@ class CaptureRequest(View):
         None, gt=0, allow_inf_nan=False, description="The number of seconds after which the capture ends."
     )
     snaplen: int = Field(
-        MAX_SNAPLEN, ge=1, le=MAX_SNAPLEN, description="The number of bytes to keep of each packet."
+        MAX_SNAPLEN, ge=1, le=MAX_SNAPLEN, description="The maximum number of bytes to keep of each packet."
     )
     format: Literal["ndjson", "pcap"] = Field(
         "ndjson", description="The format of the reply: one CaptureUpdate per line, or a plain pcap file."
