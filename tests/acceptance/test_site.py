@@ -11,17 +11,22 @@ import socket
 import time
 from pathlib import Path
 
-import httpx
 import pytest
+from tests.support.installed.capture_steps import capture_the_packets_of_a_vm
 
 from tests.support.daemon.stack import until
 from tests.support.documents import block
+from tests.support.installed.audit_steps import derive_a_rule_in_audit_mode
+from tests.support.installed.bgp_steps import announce_routes_with_bgp
 from tests.support.installed.checkout import RELEASES
+from tests.support.installed.checks_steps import balance_connections
 from tests.support.installed.cluster_steps import form_the_cluster, replace_the_first_host
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
+from tests.support.installed.mirror_steps import mirror_to_a_sensor
 from tests.support.installed.power_cut import start_one_host_after_a_power_cut, start_the_other_hosts
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
+from tests.support.installed.sflow_steps import export_sflow_samples
 from tests.support.installed.site import (
     BLOCKED_TIMEOUT,
     DATABASE_ADDRESS,
@@ -40,8 +45,8 @@ from tests.support.installed.site import (
     source_address,
 )
 from tests.support.installed.sockets import assert_echoes, connect, open_socket
+from tests.support.installed.web_ui_steps import load_the_web_ui
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
-from vswitchctl.page.graph_library import SCRIPT_NAME, VENDOR_DIRECTORY
 
 
 def install_the_package(site: Site) -> None:
@@ -148,14 +153,6 @@ def list_the_objects(site: Site) -> None:
         assert any(vm.name in line and address in line for line in addresses.splitlines()), addresses
     assert FLOATING_IP in site.hv3.run("vswitchctl nat list -o json")
     site.hv2.run("vswitchctl verify /root/shop.yaml")
-
-
-def load_the_web_ui(site: Site) -> None:
-    """The service sends the graph library, which the repository does not contain."""
-    transport = httpx.HTTPTransport(uds=str(site.hv1.path("/run/vswitchctl/api.sock")))
-    with httpx.Client(transport=transport, timeout=60) as client:
-        reply = client.get(f"http://localhost/ui/vendor/{SCRIPT_NAME}")
-    assert reply.content == (VENDOR_DIRECTORY / SCRIPT_NAME).read_bytes()
 
 
 def assert_the_database_is_cut_off(site: Site) -> None:
@@ -293,6 +290,12 @@ STEPS = (
     reach_the_vm_from_outside,
     reach_a_vm_of_the_port_group,
     list_the_objects,
+    capture_the_packets_of_a_vm,
+    mirror_to_a_sensor,
+    derive_a_rule_in_audit_mode,
+    balance_connections,
+    export_sflow_samples,
+    announce_routes_with_bgp,
     load_the_web_ui,
     find_a_pulled_cable,
     find_a_missing_vlan,
