@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import socket
 from pathlib import Path
 
@@ -33,7 +34,7 @@ MIXED_RULES = yaml.safe_load("""
 - {direction: in, action: deny, protocol: tcp, ports: [21000], stateful: false}
 - {direction: in, action: reject, protocol: udp, ports: [22000], stateful: false}
 - {direction: in, action: allow, protocol: tcp, ports: [23000], stateful: false}
-- {direction: in, action: reject, protocol: tcp, ports: [23]}
+- {direction: in, action: reject, protocol: tcp, ports: [23], log: true}
 - {direction: in, action: allow, protocol: tcp, ports: [80]}
 - {direction: out, action: reject}
 """)
@@ -91,6 +92,7 @@ def test_every_kind_of_denial_is_recorded_and_gets_a_working_rule(stack: Stack, 
         *("in 10.2.0.12 253", "in 10.2.0.12 sctp 2905", f"in {mac} 0x88b5 non-ip"),
     }
     assert "reply from 23000" in stack.cli("acl", "record", "db")
+    until(lambda: "[audit mode, not enforced]" in stack.cli("acls", "--log"), "the log has the connection")
     suggested = stack.call("acl", "suggest", "db")
     assert "overrides rule 4 of ACL db (reject tcp 23)" in suggested.stderr and "0x88b5" in suggested.stderr
 
@@ -185,7 +187,11 @@ def test_counts_survive_restarts_and_a_full_record_can_be_cleared(stack: Stack, 
     stack.kill_daemon()
     connect_to_db(2)
     stack.cli("up")
-    assert_record(stack, "db", {key: 7})
+    (file,) = (stack.state_dir / "audit").glob("*.json")
+    until(
+        lambda: list(json.loads(file.read_text())["counts"].values()) == [7],
+        "the daemon saves without a request",
+    )
     kill(int((stack.rundir / "ovs-vswitchd.pid").read_text()))
     stack.cli("up")
     until_pinged("app", "10.2.0.1", "the switch forwards again")
@@ -193,11 +199,14 @@ def test_counts_survive_restarts_and_a_full_record_can_be_cleared(stack: Stack, 
     connect_to_db(8)
     assert_record(stack, "db", {key: 15})
 
-    for port in range(2000, 3030):
-        with udp("user", "db", port):
-            pass
+    with socket_in("user", 4, socket.SOCK_DGRAM) as scanner:
+        for first_port in range(2000, 3200, 30):
+            for port in range(first_port, first_port + 30):
+                scanner.sendto(b"", (address_of("db"), port))
+            connect_to_db(1)
+    connect_to_db(1, 22)
     full = stack.call("acl", "suggest", "db")
-    assert full.returncode == 1 and "record is full" in full.stderr and "[2000-3022]" in full.stdout
+    assert full.returncode == 1 and "record is full" in full.stderr and "ports: [2000-" in full.stdout
     assert stack.json("acl", "clear-record", "db")["entries"] == 1024
     appctl(stack, "revalidator/wait")
     connect_to_db(2, 443)

@@ -161,4 +161,5 @@ def log_text(line: AclLogLine) -> str:
         else ""
     )
     source = f" ({line.source})" if line.source else ""
-    return f"{timestamp} {rule}: {line.packet}{description}{source}{omitted_note}"
+    audit_note = " [audit mode, not enforced]" if line.audit else ""
+    return f"{timestamp} {rule}: {line.packet}{description}{source}{audit_note}{omitted_note}"

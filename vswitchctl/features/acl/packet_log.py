@@ -37,6 +37,7 @@ class _LoggingRule:
     rule: Rule
     interfaces: dict[int, str]
     source: str | None = None
+    audited_zones: frozenset[int] = frozenset()
 
 
 class _TokenBucket:
@@ -125,6 +126,8 @@ class AclLog:
             "packet": frame_words(packet.data), "description": logged.rule.description,
             "source": logged.source or "", "left_out": left_out,
         }  # fmt: skip
+        if packet.register(ZONE) in logged.audited_zones:
+            fields["audit"] = True
         self._last = number
         entity = f"acls/{logged.acl}"
         event = NewEvent(EventKind.ACL_LOG, _format_message(fields), logged.topology, entity, fields)
@@ -136,7 +139,7 @@ class AclLog:
 def _format_message(fields: Mapping[str, FieldValue]) -> str:
     return (
         "rule {rule} of ACL {acl} matched a packet ({verdict} {direction}) on interface {interface}: {packet}"
-    ).format_map(fields)
+    ).format_map(fields) + (" (audit mode, not enforced)" if fields.get("audit") else "")
 
 
 def _line_from_event(event: EventView) -> AclLogLine:
@@ -161,6 +164,7 @@ def _format_pairs(topology: str, fields: Mapping[str, Any]) -> str:
         "description": json.dumps(fields["description"]),
         "source": json.dumps(fields["source"] or ""),
         "left_out": fields["left_out"],
+        "audit": "true" if fields.get("audit") else "",
     }
     return " ".join(f"{key}={value}" for key, value in pairs.items() if value not in ("", '""', 0))
 
@@ -169,8 +173,10 @@ def _logged_rules(intent: Intent) -> dict[int, _LoggingRule]:
     rules = {}
     for name, stored in intent.items():
         interfaces = {zone: end for end, zone in stored.zones.items()}
+        nics = stored.topology.endpoints()
+        audited = frozenset(zone for zone, end in interfaces.items() if end in nics and nics[end].audit)
         for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
             if rule.log is not None:
                 source = stored.source(f"acls/{acl}", number)
-                rules[cookie] = _LoggingRule(name, acl, number, rule, interfaces, source)
+                rules[cookie] = _LoggingRule(name, acl, number, rule, interfaces, source, audited)
     return rules

@@ -52,6 +52,7 @@ class AclLogLine(View):
     acl: str
     rule: int = Field(description="The position of the rule in the ACL, starting at 1.")
     verdict: str
+    audit: bool = Field(False, description="True if the interface is in audit mode, so the packet passed.")
     direction: str
     interface: str = Field("", description="The interface that has the ACL, as 'node:interface'.")
     bridge: str
