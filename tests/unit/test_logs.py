@@ -53,6 +53,8 @@ OF_NOTHING = {
     "libvirt network '%s' was not deleted, because these VMs still use the network: %s",
     "cannot delete libvirt network '%s': %s",
     "cannot reconcile now: %s",
+    "the audit record in %s is damaged, so its entries are lost",
+    "cannot save the latest entries of the audit records: %s",
     "compiling the underlay failed, so the daemon tries again",
     "a defect in vswitchctl stopped the reconcile loop of switch %s",
     "the background task '%s' failed and will be retried: %s",

@@ -49,7 +49,8 @@ async def clear_acl_audit(
     endpoint: Endpoint, request: Request, host: HostDep, waiting: WaitingDep
 ) -> ClearedAuditView:
     """Clear the record of an interface in audit mode on all hosts."""
-    if "host" in request.query_params:
+    is_from_peer = bool(caller_of(request).host)
+    if "host" in request.query_params and not is_from_peer:
         raise UserError("an audit record can be cleared only on all hosts", "omit the parameter `host`")
-    clear = host.audit.clear_here if caller_of(request).host else host.audit.clear
+    clear = host.audit.clear_here if is_from_peer else host.audit.clear
     return await in_thread(waiting, partial(clear, endpoint))

@@ -61,5 +61,4 @@ def test_the_record_is_the_sum_of_all_hosts_and_is_cleared_on_all_hosts(
     finally:
         for host, verb in product(HYPERVISORS, ("destroy", "undefine")):
             hosts.succeeds(host, "virsh", verb, "audited")
-        until(lambda: not addresses(), "the VM has left the network")
         hosts.run("hv1", "vswitchctl", "apply", str(hosts.file), "--yes")

@@ -1,0 +1,45 @@
+"""A host that does not reply never makes a record look complete or cleared."""
+
+from __future__ import annotations
+
+from concurrent.futures import Future
+from types import SimpleNamespace
+
+import pytest
+import yaml
+
+from tests.support.scenarios.audit import DENY_ALL, tiers
+from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.features.audit.service import AuditService
+from vswitchctl.model.views.audit import AuditRecordView
+from vswitchctl.topology.load import load_text
+
+
+@pytest.fixture
+def service() -> AuditService:
+    stored = SimpleNamespace(
+        topology=load_text(yaml.safe_dump(tiers(db=DENY_ALL))).require(), hosts={"hv1", "hv2"}
+    )
+    store, reply = SimpleNamespace(read=lambda: {"tiers": stored}), Future()
+    reply.set_exception(Unreachable("the request timed out"))
+    peers = SimpleNamespace(
+        host="hv1",
+        registered=lambda: dict.fromkeys(stored.hosts),
+        ask_all=lambda _, hosts: dict.fromkeys(hosts, reply),
+    )
+    recorder = SimpleNamespace(read=lambda topology, end: AuditRecordView(topology=topology, interface=end))
+    return AuditService(recorder, store, store, peers)
+
+
+def test_a_silent_host_is_reported(service: AuditService) -> None:
+    view = service.read("tiers/db:eth0", wide=False)
+    assert view.missing_hosts == {"hv2": "the request timed out"}
+    assert "lacks the traffic on host 'hv2'" in view.warnings[0]
+    with pytest.raises(Unreachable, match="host 'hv2': the request timed out"):
+        service.clear("db")
+
+
+@pytest.mark.parametrize("name", ["", "bd", "other/db", "db:eth1"])
+def test_an_unknown_endpoint_is_refused(service: AuditService, name: str) -> None:
+    with pytest.raises(NotFound):
+        service.read(name, wide=False)
