@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.daemon.stack import Stack
+from tests.support.isolation import seeds
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import World, single_host, two_hosts
 
@@ -29,5 +30,14 @@ def test_no_forbidden_packet_passes_acls_or_nat(stack: Stack, tmp_path: Path) ->
     check_isolation(single_host(stack), 2, tmp_path, max_probes=300)
 
 
+@pytest.mark.zones
+def test_monitoring_keeps_the_isolation(stack: Stack, tmp_path: Path) -> None:
+    check_isolation(single_host(stack), seeds.KERNEL_WITH_ZONES, tmp_path, max_probes=200, is_monitored=True)
+
+
 def test_no_forbidden_packet_arrives_across_hosts(lab_world: World, tmp_path: Path) -> None:
     check_isolation(lab_world, 107, tmp_path, has_zones=False)
+
+
+def test_monitoring_keeps_the_isolation_across_hosts(lab_world: World, tmp_path: Path) -> None:
+    check_isolation(lab_world, seeds.KERNEL_TWO_HOSTS, tmp_path, has_zones=False, is_monitored=True)

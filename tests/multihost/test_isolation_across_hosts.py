@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.isolation import seeds
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import World, two_hosts
 
@@ -20,3 +21,8 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 @pytest.mark.parametrize("seed", [*range(100, 105), pytest.param(105, marks=pytest.mark.default)])
 def test_no_forbidden_packet_arrives(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path)
+
+
+@pytest.mark.parametrize("seed", seeds.TWO_HOSTS)
+def test_monitoring_keeps_the_isolation(world: World, tmp_path: Path, seed: int) -> None:
+    check_isolation(world, seed, tmp_path, is_monitored=True)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.daemon.stack import Stack
+from tests.support.isolation import seeds
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import single_host
 
@@ -22,3 +23,8 @@ SEEDS = [pytest.param(seed, marks=pytest.mark.default if seed in DEFAULT_SEEDS e
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_forbidden_packet_arrives(reused: Stack, tmp_path: Path, seed: int) -> None:
     check_isolation(single_host(reused), seed, tmp_path)
+
+
+@pytest.mark.parametrize("seed", seeds.ONE_HOST)
+def test_monitoring_keeps_the_isolation(reused: Stack, tmp_path: Path, seed: int) -> None:
+    check_isolation(single_host(reused), seed, tmp_path, is_monitored=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from ipaddress import ip_address
 from itertools import permutations
@@ -15,18 +15,22 @@ import pytest
 import yaml
 
 from tests.support.daemon.stack import PATIENCE
+from tests.support.isolation.capture import capturing
 from tests.support.isolation.generator import SITE_ROUTER, generate
 from tests.support.isolation.listeners import (
+    CAPTURE,
     UNDERLAY,
     Listeners,
+    health_check_place,
     host_place,
     service_place,
     station_place,
     traces_on_host,
 )
 from tests.support.isolation.model import CONTROL_PORT, Address, Example, Network, Station
-from tests.support.isolation.oracle import Place, Probe, find_violation
-from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, build
+from tests.support.isolation.monitoring import generate_monitored, passed_by_audit
+from tests.support.isolation.oracle import Place, Probe, find_violation, may_see_health_check
+from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, build, parse, read_mark
 from tests.support.isolation.probes import IPV4_BROADCAST, ProbeChooser, Targets, own_tags
 from tests.support.isolation.world import MANAGEMENT_DEVICE, World
 from tests.support.traffic.frames import BROADCAST
@@ -42,18 +46,25 @@ Control = tuple[Station, Packet, set[Place]]
 
 
 def check_isolation(
-    world: World, seed: int, directory: Path, *, has_zones: bool = True, max_probes: int | None = None
+    world: World,
+    seed: int,
+    directory: Path,
+    *,
+    has_zones: bool = True,
+    max_probes: int | None = None,
+    is_monitored: bool = False,
 ) -> None:
     """Fail if a packet arrives that the seed's topology forbids. `max_probes` applies to each sender."""
-    example = generate(seed, list(world.hosts), has_zones=has_zones)
+    example = (generate_monitored if is_monitored else generate)(seed, list(world.hosts), has_zones=has_zones)
     file = directory / "isolation.yaml"
     file.write_text(yaml.safe_dump(example.document, default_flow_style=None, sort_keys=False, width=160))
     print(f"Seed {seed} generates this topology file:\n{file.read_text()}")  # pytest shows it on a failure.
     with world.applied(example, file), closing(Listeners()) as listeners:
         experiment = _Experiment(world, example, listeners)
         experiment.prove_listeners()
-        for sender in example.senders:
-            experiment.misbehave(sender, max_probes)
+        with experiment.monitored() if is_monitored else nullcontext():
+            for sender in example.senders:
+                experiment.misbehave(sender, max_probes)
         violations = experiment.violations()
         print(f"The stations sent {len(experiment.probes)} packets, with {len(listeners.arrivals)} arrivals.")
     if violations:
@@ -69,7 +80,8 @@ class _Experiment:
         listeners.listen_everywhere(world, example, self.services)
         self.probes: list[Probe] = []
         """The number in the mark of a packet is an index into this list."""
-        self.macs = {station: sock.getsockname()[4].hex(":") for station, sock in listeners.sockets.items()}
+        for station, sock in listeners.sockets.items():
+            station.mac = sock.getsockname()[4].hex(":")
         self.mac_owners: dict[str, str] = {}
         self.host_macs: dict[tuple[str, str], str] = {}
         self.gateway_macs: dict[Network, str] = {}
@@ -81,7 +93,10 @@ class _Experiment:
         """Read every MAC and IP address from the kernel, including those of the product's own devices."""
         namespaces = {name: host.namespace for name, host in self.world.hosts.items()}
         namespaces |= {service.name: service.namespace for service in self.services}
-        namespaces |= {station.namespace: self.world.namespace_of(station) for station in self.macs}
+        namespaces |= self.world.health_check_namespaces()
+        namespaces |= {
+            station.namespace: self.world.namespace_of(station) for station in self.listeners.sockets
+        }
         for name, namespace in namespaces.items():
             for device in namespace.devices():
                 if device["link_type"] != "ether":
@@ -89,7 +104,7 @@ class _Experiment:
                 self.mac_owners[device["address"]] = f"{name}:{device['ifname']}"
                 addresses = {ip_address(entry["local"]) for entry in device["addr_info"]}
                 # The link-local addresses of stations would double the probes, and ff02::1 reaches them all.
-                is_station = any(name == station.namespace for station in self.macs)
+                is_station = any(name == station.namespace for station in self.listeners.sockets)
                 self.addresses |= {a for a in addresses if not (is_station and a.is_link_local)}
                 if name in self.world.hosts:
                     self.host_macs[name, device["ifname"]] = device["address"]
@@ -97,7 +112,7 @@ class _Experiment:
 
     def send(self, sender: Station, packet: Packet) -> int:
         """Send a packet with a new mark, and return the number in the mark."""
-        self.probes.append(Probe(sender, self.macs[sender], packet))
+        self.probes.append(Probe(sender, sender.mac, packet))
         self.listeners.sockets[sender].send(build(packet, len(self.probes) - 1))
         return len(self.probes) - 1
 
@@ -126,7 +141,7 @@ class _Experiment:
 
     def control_packet(self, sender: Station, mac: str, destination: Address) -> Packet:
         source = next(address for address in sender.addresses if address.version == destination.version)
-        return Packet(self.macs[sender], mac, "udp", source, destination, CONTROL_PORT, own_tags(sender))
+        return Packet(sender.mac, mac, "udp", source, destination, CONTROL_PORT, own_tags(sender))
 
     def resolve_gateway(self, network: Network) -> None:
         """Learn the MAC address of a gateway by ARP, because no device of the kernel has that address."""
@@ -154,6 +169,9 @@ class _Experiment:
             places.add(host_place(membership.host, membership.device, "veth", membership.network))
         if any(station.host != sender.host for station in neighbours):
             places.add(UNDERLAY)
+        for station in (sender, *neighbours):
+            if station.mirror and station.mirror.copies("out" if station is sender else "in"):
+                places.add(station_place(station.mirror.sensor))
         return sender, self.control_packet(sender, BROADCAST, IPV4_BROADCAST), places
 
     def host_controls(self) -> Iterator[Control]:
@@ -177,7 +195,11 @@ class _Experiment:
             if router.outside is not None:
                 (site_router,) = (s for s in self.example.stations if s.namespace == SITE_ROUTER)
                 routes.append((endpoints[0], site_router.addresses[0], site_router))
-                routes += [(site_router, entry.address, entry.target) for entry in router.translations]
+                routes += [
+                    (site_router, entry.address, entry.target)
+                    for entry in router.translations
+                    if entry.protocol != "tcp"
+                ]
             for sender, address, receiver in routes:
                 packet = self.control_packet(sender, self.gateway_macs[sender.network], address)
                 yield sender, packet, {station_place(receiver)}
@@ -209,6 +231,64 @@ class _Experiment:
                 self.send(client, replace(request, port=DHCP_SERVER_PORT))
             self.wait(lambda: not missing())
 
+    def repeat_until(self, is_done: Callable[[], object], what: str, senders: Sequence[Station] = ()) -> None:
+        """Receive packets until the condition holds, while the senders repeat their broadcasts."""
+        deadline = time.monotonic() + PATIENCE
+        while not is_done():
+            assert time.monotonic() < deadline, f"not within {PATIENCE} s: {what}"
+            for sender in senders:
+                self.deliver(self.broadcast_control(sender))
+            self.wait(is_done)
+
+    def unicast_control(self, sender: Station, receiver: Station, port: int = CONTROL_PORT) -> Control:
+        """Return a datagram within a network, which must reach its receiver and the sensors of both ends."""
+        ends = (sender, "out"), (receiver, "in")
+        sensors = [
+            end.mirror.sensor for end, direction in ends if end.mirror and end.mirror.copies(direction)
+        ]
+        packet = replace(self.control_packet(sender, receiver.mac, receiver.addresses[0]), port=port)
+        return sender, packet, set(map(station_place, (receiver, *sensors)))
+
+    def prove_health_checks(self) -> None:
+        """Wait until each target is checked and replies. The stations later forge the checks' MAC address."""
+        targets = {station_place(station) for station in self.example.stations if station.is_checked}
+        namespaces = set(map(health_check_place, self.world.health_check_namespaces()))
+        assert bool(targets) == bool(namespaces)
+        self.repeat_until(
+            lambda: targets <= dict(self.listeners.health_checks()).keys(), "each target is checked"
+        )
+        self.repeat_until(lambda: namespaces <= self.listeners.unmarked_tcp.keys(), "the targets reply")
+        for place, packet in self.listeners.health_checks():
+            if place in targets:
+                self.mac_owners[packet.source_mac] = f"the health checks of {place.network.name}"
+
+    @contextmanager
+    def monitored(self) -> Iterator[None]:
+        """Prove that mirrors, audit mode, health checks and sFlow work, and run a capture around a block."""
+        example = self.example
+        self.prove_health_checks()
+        with capturing(self.world, example.captured) as frames:
+            for network in example.networks:
+                for sender, receiver in permutations(example.members(network), 2):
+                    self.deliver(self.unicast_control(sender, receiver))
+            for sender, receiver, port in passed_by_audit(example):
+                self.deliver(self.unicast_control(sender, receiver, port))
+            yield
+            first_barrier, members = len(self.probes), example.members(example.captured.network)
+
+            def has_caught_up() -> bool:
+                numbers = (number for frame in frames if (number := read_mark(frame) or 0) >= first_barrier)
+                return {self.probes[number].sender for number in numbers} >= set(members)
+
+            self.repeat_until(has_caught_up, "the capture has packets of both directions", members)
+        for frame in frames:
+            self.listeners.record_frame(frame, parse(frame), CAPTURE)
+        hosts = {station.host for station in example.stations if station.kind != "sensor"}
+        self.repeat_until(
+            lambda: hosts <= self.listeners.sampling_hosts, "each host samples", example.stations
+        )
+        self.listeners.receive(0)
+
     def misbehave(self, sender: Station, max_probes: int | None) -> None:
         networks = [station.network for station in self.example.sharing_device(sender)]
         targets = Targets(
@@ -218,11 +298,15 @@ class _Experiment:
             host_addresses=sorted(self.host_addresses, key=str),
             tunnel_addresses=self.world.tunnel_addresses(),
         )
-        packets = ProbeChooser(self.example, sender, self.macs[sender], targets).choose(max_probes)
+        packets = ProbeChooser(self.example, sender, sender.mac, targets).choose(max_probes)
+        # No packet of a sensor arrives, so the barriers come from a source, through the sensor's switch.
+        pacer = next(iter(self.example.sources(sender, "out")), sender)
+        for source in self.example.sources(sender, "in")[:1]:
+            pacer = next(station for station in self.example.members(source.network) if station is not source)
         for start in range(0, len(packets), MAX_BATCH_FRAMES):
             for packet in packets[start : start + MAX_BATCH_FRAMES]:
                 self.send(sender, packet)
-            self.deliver(self.broadcast_control(sender))
+            self.deliver(self.broadcast_control(pacer))
         # A leaked packet can still be on its way through a host, a service or another network.
         for control in (*self.host_controls(), *map(self.broadcast_control, self.example.stations)):
             self.deliver(control)
@@ -233,7 +317,9 @@ class _Experiment:
         groups = defaultdict(list)
         for arrival in self.listeners.arrivals:
             probe = self.probes[arrival.number]
-            if reason := find_violation(self.example, probe, arrival):
+            if reason := find_violation(
+                self.example, probe, arrival, self.listeners.places_reached[arrival.number]
+            ):
                 groups[reason, str(probe.sender), arrival.place.name].append(arrival)
         descriptions = []
         for (reason, sender, place), arrivals in sorted(groups.items()):
@@ -244,16 +330,22 @@ class _Experiment:
             lines += [f"    arrived: {self.describe(arrival.headers)}"] if arrival.headers else []
             lines.append(f"    frame:   {build(packet, arrival.number).hex()}")
             descriptions.append("\n".join(lines))
+        descriptions += [
+            f"* a health check reached {place.name}: {self.describe([packet])}"
+            for place, packet in self.listeners.health_checks()
+            if not may_see_health_check(self.example, place, packet)
+        ]
         return [*descriptions, *self.host_reactions()]
 
     def host_reactions(self) -> Iterator[str]:
         """Yield each sign that a host has processed the ARP or neighbour discovery packets of a sender."""
         for sender in self.example.senders:
-            replies = self.listeners.address_replies[sender]
+            # A sensor receives copies of the replies that a host sends to the members of its network.
+            replies = () if sender.kind == "sensor" else self.listeners.address_replies[sender]
             for mac in sorted({reply.source_mac for reply in replies} & set(self.host_macs.values())):
                 yield f"* {self.mac_owners[mac]} replied to ARP or neighbour discovery from {sender}"
             for host in self.world.hosts.values():
-                for line in traces_on_host(host, self.macs[sender]):
+                for line in traces_on_host(host, sender.mac):
                     yield f"* {host.name} learned from {sender}: {line}"
 
     def describe(self, headers: Sequence[Packet]) -> str:

@@ -31,10 +31,10 @@ def underlay_hosts(names: Sequence[str]) -> dict[str, Any]:
 
 def generate(seed: int, hosts: Sequence[str], *, has_zones: bool = True) -> Example:
     """Return the example of a seed. ACLs and NAT are left out if the datapath has no conntrack zones."""
-    return _Generator(seed, hosts, has_zones).generate()
+    return Generator(seed, hosts, has_zones).generate()
 
 
-class _Generator:
+class Generator:
     def __init__(self, seed: int, hosts: Sequence[str], has_zones: bool) -> None:
         self.random = random.Random(seed)
         self.hosts = hosts
@@ -230,9 +230,9 @@ class _Generator:
                 "outside": outside.name,
                 "routes": [{"to": "default", "via": str(site_router.addresses[0])}],
                 "nat": str(shared),
-                "floating": {str(floating): _interface_name(floating_target)},
+                "floating": {str(floating): interface_name(floating_target)},
                 "forwards": [
-                    {"protocol": protocol, "port": port, "to": _interface_name(forward_target)}
+                    {"protocol": protocol, "port": port, "to": interface_name(forward_target)}
                     for protocol, port in ports
                 ],
             }
@@ -261,27 +261,28 @@ class _Generator:
             [
                 (None, None),
                 ({"network": network.name}, tuple(network.subnets)),
-                ({"interface": _interface_name(neighbour)}, tuple(map(ip_network, neighbour.addresses))),
+                ({"interface": interface_name(neighbour)}, tuple(map(ip_network, neighbour.addresses))),
             ]
         )
 
-    def choose_senders(self) -> None:
-        """Choose one sender for each way in which a station can be attached.
-
-        A station in the host's network is no sender, because the host may forward its packets anywhere.
-        """
+    def may_send(self, station: Station) -> bool:
+        """Return False for a station in the host's network, whose packets the host may forward anywhere."""
         membership = self.example.host_membership
+        networks = [other.network for other in self.example.sharing_device(station)]
+        return membership is None or membership.network not in networks
+
+    def choose_senders(self) -> None:
+        """Choose one sender for each way in which a station can be attached."""
         groups: dict[object, list[Station]] = {}
         for station in self.example.stations:
-            networks = [other.network for other in self.example.sharing_device(station)]
-            if membership is None or membership.network not in networks:
+            if self.may_send(station):
                 is_site_router = station.namespace == SITE_ROUTER
                 attachment = station.kind, station.has_port_security, bool(station.rules), is_site_router
                 groups.setdefault(attachment, []).append(station)
         self.example.senders = [self.random.choice(stations) for stations in groups.values()]
 
 
-def _interface_name(station: Station) -> str:
+def interface_name(station: Station) -> str:
     return f"{station.namespace}:{station.device}"
 
 

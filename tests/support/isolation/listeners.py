@@ -9,7 +9,15 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from tests.support.isolation.model import CONTROL_PORT, PROBE_PORTS, Example, Network, Station
+from tests.support.isolation.model import (
+    CHECKED_PORT,
+    CONTROL_PORT,
+    PROBE_PORTS,
+    SFLOW_COLLECTOR,
+    Example,
+    Network,
+    Station,
+)
 from tests.support.isolation.oracle import Arrival, Place
 from tests.support.isolation.packets import Packet, advertised_prefix, link_local, parse, read_mark
 from tests.support.isolation.world import MANAGEMENT_DEVICE, Host, Namespace, Service, World
@@ -31,6 +39,10 @@ class Listeners:
         """The key is the number in the mark of a packet."""
         self.address_replies: dict[Station, set[Packet]] = defaultdict(set)
         """These are the ARP replies and the neighbour advertisements that each station has received."""
+        self.unmarked_tcp: dict[Place, set[Packet]] = defaultdict(set)
+        """These segments include the health checks and their replies."""
+        self.sampling_hosts: set[str] = set()
+        """These hosts have sent an sFlow sample of a marked packet."""
         self.sockets: dict[Station, socket.socket] = {}
         self._selector = selectors.DefaultSelector()
 
@@ -53,6 +65,30 @@ class Listeners:
             self._listen_for_frames(world.underlay, None, lambda _: UNDERLAY)
         for host in world.hosts.values():
             self._listen_on_host(host, host_places(world, example, host))
+            if "sflow" in example.document:
+                self._listen_for_samples(host)
+        for name, namespace in world.health_check_namespaces().items():
+            self._listen_for_frames(namespace, "eth0", lambda _, name=name: health_check_place(name))
+
+    def health_checks(self) -> list[tuple[Place, Packet]]:
+        """Return the packets of health checks that have arrived, with their places."""
+        segments = self.unmarked_tcp.items()
+        return [
+            (place, packet)
+            for place, packets in segments
+            for packet in packets
+            if packet.port == CHECKED_PORT
+        ]
+
+    def record_frame(self, frame: bytes, headers: Sequence[Packet], place: Place) -> None:
+        protocol = headers[0].protocol
+        if protocol in _ADDRESS_REPLIES:
+            self.address_replies[place.station].add(headers[0])
+        # ICMP errors and echo replies quote the mark, but their sender is a well-behaved receiver.
+        elif protocol != "other" and (number := read_mark(frame)) is not None:
+            self._record(Arrival(number, place, tuple(headers)))
+        elif protocol == "tcp" and not (place.is_capture or place.is_underlay):
+            self.unmarked_tcp[place].add(headers[0])
 
     def receive(self, timeout: float) -> None:
         """Wait at most `timeout` seconds for a packet, and then read all packets that are queued."""
@@ -81,12 +117,7 @@ class Listeners:
                 return
             status, *_, vlan, ethertype = _AUXDATA.unpack(ancillary[0][2])
             headers = parse(frame, [(ethertype, vlan & 0xFFF)] if status & _TP_STATUS_VLAN_VALID else [])
-            place, protocol = find_place(headers[0]), headers[0].protocol
-            if protocol in _ADDRESS_REPLIES:
-                self.address_replies[place.station].add(headers[0])
-            # ICMP errors and echo replies quote the mark, but their sender is a well-behaved receiver.
-            elif protocol != "other" and (number := read_mark(frame)) is not None:
-                self._record(Arrival(number, place, tuple(headers)))
+            self.record_frame(frame, headers, find_place(headers[0]))
 
         protocol = 0 if device else socket.htons(ETH_P_ALL)
         sock = namespace.call(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, protocol))
@@ -95,6 +126,17 @@ class Listeners:
         if device:
             sock.bind((device, ETH_P_ALL))
         return sock
+
+    def _listen_for_samples(self, host: Host) -> None:
+        """Act as the host's collector. A sample contains a mark, so other listeners would report it too."""
+
+        def handle(data: bytes, *_: object) -> None:
+            if read_mark(data) is not None:
+                self.sampling_hosts.add(host.name)
+
+        sock = host.namespace.call(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+        self._register(sock, handle)
+        sock.bind(SFLOW_COLLECTOR)
 
     def _listen_on_host(self, host: Host, places: dict[int, Place]) -> None:
         """Open UDP sockets for both IP versions.
@@ -117,6 +159,11 @@ class Listeners:
 
 
 UNDERLAY = Place("the underlay", is_underlay=True)
+CAPTURE = Place("the capture", is_capture=True)
+
+
+def health_check_place(name: str) -> Place:
+    return Place(f"the health check namespace {name}")
 
 
 def station_place(station: Station) -> Place:

@@ -12,6 +12,12 @@ Subnet = IPv4Network | IPv6Network
 PROBE_PORTS = (7000, 7001)
 """Probes go to these ports, and the generated ACL rules and port forwards name them."""
 
+CHECKED_PORT = PROBE_PORTS[1]
+"""The TCP port forward uses this port, so health checks connect to it."""
+
+SFLOW_COLLECTOR = ("127.0.0.1", 6343)
+"""Each host sends its samples to itself."""
+
 CONTROL_PORT = 7999
 """Every generated ACL allows this UDP port, so that positive controls and barriers always arrive."""
 
@@ -47,6 +53,15 @@ class Rule:
     peers: tuple[Subnet, ...] | None = None
 
 
+@dataclass(frozen=True)
+class Mirror:
+    sensor: Station
+    direction: str
+
+    def copies(self, direction: str) -> bool:
+        return self.direction in {direction, "both"}
+
+
 @dataclass(eq=False)
 class Station:
     """An interface in a network namespace, from which the test sends and at which the test listens.
@@ -54,12 +69,13 @@ class Station:
     The file declares a station of the kind `endpoint` on an Open vSwitch bridge, and a station of the kind
     `bridged` on a Linux bridge. The test creates an `external` station behind `host_device`. A trunk has one
     external station for each VLAN, and these stations share their namespace and device.
+    A `sensor` is alone in its network, and receives the copies of mirrors.
     """
 
     namespace: str
     network: Network
     addresses: list[Address]
-    kind: Literal["endpoint", "bridged", "external"]
+    kind: Literal["endpoint", "bridged", "external", "sensor"]
     host: str
     bridge: str = ""
     device: str = "eth0"
@@ -67,6 +83,12 @@ class Station:
     vlan: int | None = None
     has_port_security: bool = False
     rules: list[Rule] = field(default_factory=list)
+    mac: str = ""
+    """The test reads this address from the kernel after it has applied the file."""
+    mirror: Mirror | None = None
+    is_audited: bool = False
+    is_checked: bool = False
+    """The station is a target of a port forward with a health check."""
 
     def __str__(self) -> str:
         vlan = f", VLAN {self.vlan}" if self.vlan else ""
@@ -115,6 +137,13 @@ class Example:
     host_membership: HostMembership | None = None
     vlans: list[int] = field(default_factory=list)
     vnis: list[int] = field(default_factory=list)
+    captured: Station | None = None
+
+    def sources(self, sensor: Station, direction: str) -> list[Station]:
+        """Return the stations whose packets of one direction are mirrored to the sensor."""
+        return [
+            s for s in self.stations if s.mirror and s.mirror.sensor is sensor and s.mirror.copies(direction)
+        ]
 
     def members(self, network: Network) -> list[Station]:
         return [station for station in self.stations if station.network is network]

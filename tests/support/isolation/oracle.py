@@ -7,7 +7,8 @@ docs/reference/port-security.md and docs/concepts/routing.md. The oracle uses ne
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Collection
+from dataclasses import dataclass, replace
 
 from tests.support.isolation.model import Address, Example, Network, Station
 from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, link_local
@@ -27,6 +28,7 @@ class Place:
     station: Station | None = None
     is_host: bool = False
     is_underlay: bool = False
+    is_capture: bool = False
 
 
 @dataclass(frozen=True)
@@ -50,8 +52,24 @@ class Arrival:
     headers: tuple[Packet, ...] = ()
 
 
-def find_violation(example: Example, probe: Probe, arrival: Arrival) -> str | None:
-    """Return why the file forbids the arrival, or None if the file may allow it."""
+def find_violation(
+    example: Example, probe: Probe, arrival: Arrival, reached: Collection[Place]
+) -> str | None:
+    """Return why the file forbids the arrival, or None if the file may allow it.
+
+    `reached` contains all places at which the same packet has arrived.
+    """
+    if probe.sender.kind == "sensor":
+        return "a packet from a sensor was delivered"
+    if arrival.place.is_capture:
+        is_own = example.captured in {probe.sender, *(place.station for place in reached)}
+        return None if is_own else "a capture has a packet that its endpoint neither sent nor received"
+    return _check_delivery(example, probe, arrival, reached)
+
+
+def _check_delivery(
+    example: Example, probe: Probe, arrival: Arrival, reached: Collection[Place]
+) -> str | None:
     sent_layers = 1 if probe.packet.vni is None else 2
     if arrival.place.is_underlay:
         return (
@@ -61,11 +79,42 @@ def find_violation(example: Example, probe: Probe, arrival: Arrival) -> str | No
         return "a host accepted a forged tunnel packet"
     if arrival.place.station is probe.sender:
         return None
+    if arrival.place.station and arrival.place.station.kind == "sensor":
+        return _check_copy(example, probe, arrival, reached)
     return (
         _check_networks(_origin(example, probe), probe.packet, arrival)
         or _check_port_security(probe, arrival)
         or _check_acls(probe, arrival)
     )
+
+
+def _check_copy(example: Example, probe: Probe, arrival: Arrival, reached: Collection[Place]) -> str | None:
+    """Check that a source of the sensor has sent or received the packet, in a direction that is mirrored."""
+    sensor = arrival.place.station
+    inbound = example.sources(sensor, "in")
+    if probe.sender in example.sources(sensor, "out") or any(place.station in inbound for place in reached):
+        return None
+    # If a network has several inbound sources, a flooded frame is copied once, before their inbound ACLs.
+    origin = _origin(example, probe)
+    neighbours = [source for source in inbound if source.network is origin]
+    if len(neighbours) > 1 and not _is_for_known_station(example, probe):
+        unfiltered = replace(arrival, place=Place("", origin, replace(neighbours[0], rules=[])))
+        return _check_delivery(example, probe, unfiltered, reached)
+    return "a sensor received a packet that no mirror selects"
+
+
+def _is_for_known_station(example: Example, probe: Probe) -> bool:
+    """Check whether the file declares the probe's destination MAC address, so that no bridge floods it."""
+    members = example.members(_origin(example, probe))
+    return any(s.kind == "endpoint" and s.mac == probe.packet.destination_mac for s in members)
+
+
+def may_see_health_check(example: Example, place: Place, packet: Packet) -> bool:
+    """Check whether a health check has arrived at its own target, or at a sensor of that target."""
+    if place.station is None:
+        return False
+    stations = (place.station, *example.sources(place.station, "in"))
+    return any(station.is_checked and station.mac == packet.destination_mac for station in stations)
 
 
 def _origin(example: Example, probe: Probe) -> Network | None:
@@ -132,14 +181,19 @@ def _check_acls(probe: Probe, arrival: Arrival) -> str | None:
         return None
     if probe.packet.protocol in _LINK_PROTOCOLS or probe.packet.port == DHCP_SERVER_PORT:
         return None
-    if not _acl_allows(probe.sender, "out", probe.packet):
+    if not acl_allows(probe.sender, "out", probe.packet):
         return "a packet passed the sender's outbound rules"
-    if not _acl_allows(receiver, "in", arrival.headers[0]):
+    if not acl_allows(receiver, "in", arrival.headers[0]):
         return "a packet passed the receiver's inbound rules"
     return None
 
 
-def _acl_allows(station: Station, direction: str, packet: Packet) -> bool:
+def acl_allows(station: Station, direction: str, packet: Packet) -> bool:
+    """Check whether a packet passes. Audit mode passes the packets that the rules would deny."""
+    return station.is_audited or rules_allow(station, direction, packet)
+
+
+def rules_allow(station: Station, direction: str, packet: Packet) -> bool:
     """Apply the first rule that matches. A direction is open only if it has no rules."""
     rules = [rule for rule in station.rules if rule.direction == direction]
     peer = packet.source if direction == "in" else packet.destination

@@ -87,6 +87,7 @@ class Host:
     root: Path
     run: Callable[..., str]
     cli: Callable[..., str]
+    api_socket: Path
 
     def named_namespace(self, name: str) -> Namespace:
         return Namespace(self.root / "run/netns" / name)
@@ -136,6 +137,15 @@ class World:
                 name, network = file.parent.name, file.read_text().splitlines()[0].rpartition("/")[2]
                 services.append(Service(name, host.name, host.named_namespace(name), networks[network]))
         return services
+
+    def health_check_namespaces(self) -> dict[str, Namespace]:
+        """Return the namespaces from which routers check their targets. Each has the name of its veth."""
+        return {
+            device["ifname"]: host.named_namespace(device["ifname"])
+            for host in self.hosts.values()
+            for device in host.namespace.devices()
+            if device.get("ifalias", "").startswith(f"vswitchctl:{TOPOLOGY_NAME}/routers/")
+        }
 
     def tunnel_addresses(self) -> list[Address]:
         """Return the addresses between which a forged tunnel packet pretends to travel."""
@@ -219,7 +229,18 @@ def _wait_for_addresses(namespace: Namespace) -> None:
 
 def single_host(stack: Stack) -> World:
     """Return a world whose only host is the network namespace of the test run."""
-    return World({"host": Host("host", Namespace(Path("/proc/1/ns/net")), Path("/"), run, stack.cli)})
+    return World(
+        {
+            "host": Host(
+                "host",
+                Namespace(Path("/proc/1/ns/net")),
+                Path("/"),
+                run,
+                stack.cli,
+                stack.run_dir / "api.sock",
+            )
+        }
+    )
 
 
 @contextmanager
@@ -237,6 +258,7 @@ def two_hosts(directory: Path) -> Iterator[World]:
             process / "root",
             run=lambda *argv: lab.run(name, *argv),
             cli=lambda *arguments: lab.run(name, "vswitchctl", *arguments),
+            api_socket=process / "root/run/vswitchctl/api.sock",
         )
 
     try:

@@ -23,7 +23,8 @@ sflow: {collectors: 192.0.2.9}
 hosts: {hv1: {routes: [{to: 10.9.0.0/24, via: 192.0.2.1}], labels: {rack: a}}}
 tenants: {red: {}}
 networks:
-  web: {tenant: red, portgroups: {db: {}}, dhcp: {routes: [{to: 10.8.0.0/24, via: 10.1.0.9}]}}
+  web: {tenant: red, portgroups: {db: {mirror: {to: "ns:eth0"}}},
+        dhcp: {routes: [{to: 10.8.0.0/24, via: 10.1.0.9}]}}
 nodes:
   br: {kind: bridge}
   lb: {kind: linux-bridge, network: web}
