@@ -20,6 +20,7 @@ from tests.support.paths import TOPOLOGIES
 
 PKI = "/var/lib/vswitchctl/pki"
 RELAY_PORT, RAFT_PORT, PEER_PORT = 6641, 6643, 6644
+STORED_FILE = "/topologies/three-hosts:file"
 
 
 @pytest.fixture
@@ -108,6 +109,8 @@ def test_hosts_are_removed_and_added_under_traffic(site: Lab, tmp_path: Path) ->
     assert "run the command on a member" in lab.output("hv6", "vswitchctl", "cluster", "invite", "hv7")
     for host in ("hv2", "hv6"):
         assert "already belongs to a cluster" in lab.output(host, "vswitchctl", "cluster", "init")
+    assert lab.api("hv2", f"{STORED_FILE}?generation=1")["original"]
+    assert "does not have the key" in lab.api("hv6", STORED_FILE)["reason"]
     lab.run("hv1", "vswitchctl", "db", "backup", backup)
     until(lambda: lab.succeeds("hv2", "ip", "netns", "exec", "red-2", "ping", "-c1", "10.30.1.13"), "a ping")
 
@@ -132,6 +135,10 @@ def test_hosts_are_removed_and_added_under_traffic(site: Lab, tmp_path: Path) ->
     file = changed(lab, tmp_path / "changed.yaml", "10.30.1.42/24")
     lab.run(promoted, "vswitchctl", "apply", str(file), "--yes")
     lab.run("hv1", "ip", "netns", "exec", "red-1", "ping", "-c1", "-w30", "10.30.1.42")
+
+    # A member from before the rotation reads the files that were applied before and after the rotation.
+    assert lab.api(members[0], f"{STORED_FILE}?generation=2")["text"] == lab.file.read_text()
+    until(lambda: lab.api(members[0], STORED_FILE)["text"] == file.read_text(), "the new text is readable")
 
     # An old backup does not bring the old CAs back, and a host that leaves is not promoted again.
     lab.run("hv2", "vswitchctl", "db", "restore", backup, "--yes")

@@ -17,6 +17,7 @@ from vswitchctl.errors import ApplyError, NotFound, UserError
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
+    from vswitchctl.cli.common.transport import YamlFile
     from vswitchctl.lab.lab import Lab, Report
     from vswitchctl.lab.plan import LabPlan
     from vswitchctl.lab.views import LabFault, LabView
@@ -68,12 +69,12 @@ def up(
     it again to continue. If you have added a host to the file, run the command again to add that host to the
     lab.
     """
-    from vswitchctl.cli.common.document import read_document
+    from vswitchctl.cli.common.document import read_document, read_yaml_file
     from vswitchctl.lab.lab import Lab
     from vswitchctl.lab.plan import plan_lab
 
     _require_root()
-    document = read_document(file)
+    document, yaml_file = read_document(file), read_yaml_file(file)
     lab, report = Lab(name or document.topology.name), _create_reporter()
 
     def planned(running: LabPlan | None) -> LabPlan:
@@ -82,7 +83,7 @@ def up(
 
     try:
         lab.up(planned, report)
-        _apply(lab, document, timeout, report)
+        _apply(lab, document.topology.name, yaml_file or document, timeout, report)
     except KeyboardInterrupt:
         note_line(
             "the lab is only partly started; repeat the command to continue, or delete the lab with: "
@@ -105,7 +106,9 @@ def _require_root() -> None:
         )
 
 
-def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report) -> None:
+def _apply(
+    lab: Lab, name: str, document: TopologyDocument | YamlFile, timeout: float, report: Report
+) -> None:
     """Apply a topology in a lab of emulated hosts, and wait until every host has applied it.
 
     Raise ApplyError if the operation fails or times out.
@@ -117,7 +120,7 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
     first = lab.plan.hosts[0]
     report(first.name, "apply")
     with Client(lab.machine(first).path(API_SOCKET)) as client:
-        operation = client.apply(document, wait=timeout)
+        operation = client.apply(document, name=name, wait=timeout)
     if operation.state is not OperationState.DONE:
         message = (
             "; ".join(operation.errors)

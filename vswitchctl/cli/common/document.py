@@ -45,19 +45,25 @@ def plan_file(
     The daemon parses YAML files, because its cache makes it faster than the CLI. If the daemon is unreachable
     or too old, the CLI parses the file.
     """
-    if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
-        with suppress(OSError):
-            yaml_file = YamlFile(os.fsencode(file).decode(errors="replace"), file.read_bytes())
-            try:
-                plan = client.plan(yaml_file, flows=flows, impact=impact)
-            except (Unreachable, UserError) as error:
-                if type(error) not in (Unreachable, UserError):
-                    raise
-            else:
-                print_findings(plan.findings)
-                return yaml_file, plan
+    if (yaml_file := read_yaml_file(file)) is not None:
+        try:
+            plan = client.plan(yaml_file, flows=flows, impact=impact)
+        except (Unreachable, UserError) as error:
+            if type(error) not in (Unreachable, UserError):
+                raise
+        else:
+            print_findings(plan.findings)
+            return yaml_file, plan
     document = read_document(file)
     return document, client.plan(document, flows=flows, impact=impact)
+
+
+def read_yaml_file(file: Path) -> YamlFile | None:
+    """Return a YAML file for the daemon to parse and store, or None if `read_document` must read the file."""
+    if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
+        with suppress(OSError):
+            return YamlFile(os.fsencode(file).decode(errors="replace"), file.read_bytes())
+    return None
 
 
 def read_document(file: Path) -> TopologyDocument:
