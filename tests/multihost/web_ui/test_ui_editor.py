@@ -129,13 +129,14 @@ def test_a_concurrent_change_is_detected_and_merged(page: Page, site: Lab) -> No
     button(preview(page), "Apply").click()
     expect(dialog.get_by_role("timer")).to_have_text(re.compile(r"[345]:\d\d"))
     check_view(page, "confirmation")
-    button(dialog, "Done").click()
+    button(dialog, "Decide later").click()
     assert stored_text(site) == for_windows(mine + "# Only a comment is new.\n")
 
     # Applying the same file again shortens the timer, which then expires.
     expect(page.get_by_role("timer")).to_be_visible()
     site.file.write_text(mine)
-    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--no-wait", "--confirm", "1")
+    output = site.output("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--no-wait", "--confirm", "1")
+    assert "rolled back" in output
     expect(page.get_by_role("timer")).to_have_count(0)
     expect(editor(page)).to_contain_text("5432")
     assert downloaded_text(page) == for_windows(COMMENTED + "# Only a comment is new.\n")

@@ -72,7 +72,9 @@ def test_an_error_is_shown_at_its_line_and_a_note_does_not_prevent_a_plan(open_u
 
 @pytest.mark.full
 def test_keys_values_and_names_are_completed(open_ui: OpenUi) -> None:
-    page = open_ui("edit/~new", role=Role.OPERATOR)
+    page = open_ui("history", role=Role.OPERATOR)
+    with page.expect_request_finished(lambda request: request.url.endswith(":schema")):
+        show(page, "edit/~new")
     for text, options in (
         ("name: a\nnetw", ["networks"]),
         ("nodes:\n  a: {kind: names", ["namespace"]),

@@ -32,6 +32,7 @@ def page(browser: Browser) -> Iterator[Page]:
     [
         ("a:   {b: 1,  c: 2}  # x\n", [3, "4-5"], "a:   {b: [3, 4-5],  c: 2}  # x\n"),
         ("a: {c: 2}", "on", 'a: {c: 2, b: "on"}'),
+        ("a: {}\n", "::/0", 'a: {b: "::/0"}\n'),
         ("a: {}\n", "x, y", 'a: {b: "x, y"}\n'),
         ("a:\n  c: 2  # x\n\n# y\nd: 1\n", True, "a:\n  c: 2  # x\n  b: true\n\n# y\nd: 1\n"),
         ("a:\n  c: |\n    # text\nd: 1\n", 1, "a:\n  c: |\n    # text\n  b: 1\nd: 1\n"),

@@ -6,7 +6,7 @@ import { Dialog, Loading, Notice } from "../components";
 import { count } from "../format";
 import { useQuery } from "../state/resource";
 import { isOperator } from "../state/session";
-import { Failure } from "./feedback";
+import { Failure, Warnings } from "./feedback";
 import { type AppliedFile, loadFile } from "./files";
 import { proposeText } from "./proposals";
 import { ReviewDialog } from "./review_dialog";
@@ -127,9 +127,7 @@ export function SuggestionsDialog({ nic, onClose }: Props) {
         </p>
         <Failure error={error} />
         {!audit && !error && <Loading />}
-        {audit?.warnings.map((warning) => (
-          <Notice tone="warn">{warning}</Notice>
-        ))}
+        <Warnings warnings={audit?.warnings ?? []} />
         {audit?.suggestions.length === 0 && (
           <Notice tone="info">No rule is suggested for the traffic that was recorded so far.</Notice>
         )}

@@ -2,6 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { applyPatch, diffLines, structuredPatch } from "diff";
+import { token } from "../api/client";
 import type { AppliedFile, TextFile } from "./files";
 
 export interface Draft extends TextFile {
@@ -10,6 +11,9 @@ export interface Draft extends TextFile {
 }
 
 export const drafts = signal<ReadonlyMap<string, Draft>>(new Map());
+
+// The next user of this browser tab may lack the role to read the text.
+token.subscribe(() => (drafts.value = new Map()));
 
 addEventListener("beforeunload", (event) => {
   if (drafts.value.size) event.preventDefault();

@@ -37,3 +37,24 @@ export function Failure({ error }: { error: unknown }) {
     </Notice>
   );
 }
+
+/** Show warnings as sentences. A host name at the start of a warning keeps its spelling. */
+export function Warnings({ warnings }: { warnings: string[] }) {
+  if (!warnings.length) return null;
+  const sentences = [...new Set(warnings)].map((text) =>
+    text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/[^.?]$/, "$&."),
+  );
+  return (
+    <Notice tone="warn">
+      {sentences.length > 1 ? (
+        <ul class="review-warnings">
+          {sentences.map((text) => (
+            <li>{text}</li>
+          ))}
+        </ul>
+      ) : (
+        sentences
+      )}
+    </Notice>
+  );
+}

@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { Eye, ListChecks, Pencil } from "lucide-preact";
 import type { ComponentType, VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 import { Notice, View } from "../components";
 import { interfaces, topologies } from "../state/inventory";
 import { useQuery } from "../state/resource";
@@ -82,7 +82,7 @@ export function TopologyActions({ object }: { object: ObjectRef }) {
 
 /** Show the changes that await confirmation, and the open dialog. The shell puts this above every view. */
 export function PendingConfirmations() {
-  useEffect(() => closeDialog, [route.value.view]);
+  useLayoutEffect(() => closeDialog, [route.value.view]);
   return (
     <>
       {topologies.data.value?.map(

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import type { Schemas } from "../api/client";
 import { Badge, Notice } from "../components";
 import { count } from "../format";
+import { baseName } from "./files";
 
 const MAX_ENTRIES = 200;
 const ACTION_TONES = { add: "ok", change: "warn", remove: "bad" } as const;
@@ -109,6 +110,7 @@ function Entries<Entry>({ name, title, entries, render, omitted = 0, folded }: E
 }
 
 const cite = (source?: string | null) => source && <span class="soft"> ({source})</span>;
+const citeLine = (source?: string | null) => cite(source && baseName(source));
 
 function trafficEntry({ gained, traffic, source, to, pairs, nat_address: natAddress }: Traffic) {
   return (
@@ -130,7 +132,7 @@ function declaredEntry({ action, kind, name, source, context, fields }: Schemas[
   return (
     <>
       <Badge tone={ACTION_TONES[action]}>{action}</Badge> {kind} <b>{name}</b>
-      {cite(source)}
+      {citeLine(source)}
       {context && <div class="soft">{context}</div>}
       {fields.map((field) => (
         <div class="mono">
@@ -157,7 +159,7 @@ function unmatchedEntry({ name, used_by: uses, suggestion }: Schemas["UnmatchedN
   return (
     <>
       {name}
-      {cite(uses.map((use) => use.source ?? use.entity).join(", "))}
+      {cite(uses.map((use) => (use.source ? baseName(use.source) : use.entity)).join(", "))}
       {suggestion && <div class="soft">Did you mean {suggestion}?</div>}
     </>
   );
@@ -169,11 +171,11 @@ function ruleEntry(line: Schemas["ImpactLine"]) {
       {trafficEntry(trafficOfLine(line))}
       <div>
         Now: {line.before}
-        {cite(line.before_line)}
+        {citeLine(line.before_line)}
       </div>
       <div>
         Afterwards: {line.reason}
-        {cite(line.line)}
+        {citeLine(line.line)}
       </div>
     </>
   );

@@ -8,7 +8,7 @@ import { refresh, revision, useQuery } from "../state/resource";
 import { isOperator } from "../state/session";
 import { Confirmation } from "./confirmation";
 import { DiffView } from "./diff_view";
-import { describeError, Failure, useTask } from "./feedback";
+import { describeError, Failure, useTask, Warnings } from "./feedback";
 import { baseName, loadHistory } from "./files";
 import { PlanSummary } from "./plan_summary";
 import type { Proposal } from "./proposals";
@@ -103,9 +103,7 @@ function Details({ proposal, warnings }: { proposal: Proposal; warnings: string[
   });
   return (
     <>
-      {[...new Set([...warnings, ...proposal.warnings, ...hostWarnings])].map((text) => (
-        <Notice tone="warn">{text}</Notice>
-      ))}
+      <Warnings warnings={[...warnings, ...proposal.warnings, ...hostWarnings]} />
       {before && !before.original && (
         <Notice tone="info">The current text is regenerated. {before.reason}</Notice>
       )}
@@ -126,7 +124,11 @@ function Outcome({
   const latest = history.data?.at(-1);
   const waiting = operation.hosts.filter((host) => host.state === "running").map((host) => host.host);
   return (
-    <Dialog title={title} onClose={onClose} footer={<button onClick={onClose}>Done</button>}>
+    <Dialog
+      title={title}
+      onClose={onClose}
+      footer={<button onClick={onClose}>{latest?.confirm_by ? "Decide later" : "Done"}</button>}
+    >
       <div class="review">
         {latest && latest.generation > generation ? (
           <Notice tone="warn">

@@ -4,7 +4,18 @@
  * The parser provides only the positions, because its printer would reformat the whole file.
  */
 
-import { isCollection, isMap, isNode, isPair, isScalar, isSeq, Lexer, parseDocument, stringify } from "yaml";
+import {
+  Document,
+  isCollection,
+  isMap,
+  isNode,
+  isPair,
+  isScalar,
+  isSeq,
+  Lexer,
+  parseDocument,
+  visit,
+} from "yaml";
 import type { Pair, YAMLMap } from "yaml";
 
 export type KeyPath = (string | number)[];
@@ -24,13 +35,15 @@ export const asList = (value: unknown): unknown[] => (value == null ? [] : [valu
 
 /** Format a value on one line. YAML 1.1 needs more quotes than YAML 1.2, and vswitchctl requires them. */
 export function flowText(value: unknown): string {
-  const style = {
-    collectionStyle: "flow",
-    flowCollectionPadding: false,
-    lineWidth: 0,
-    version: "1.1",
-  } as const;
-  return stringify([value], { ...style, aliasDuplicateObjects: false })
+  const document = new Document([value], { version: "1.1", aliasDuplicateObjects: false });
+  visit(document, {
+    Scalar(_, node) {
+      // Parsers disagree about colons in an unquoted value, such as ::/0.
+      if (/[:?]/.test(String(node.value))) node.type = "QUOTE_DOUBLE";
+    },
+  });
+  return document
+    .toString({ collectionStyle: "flow", flowCollectionPadding: false, lineWidth: 0 })
     .trim()
     .slice(1, -1);
 }
