@@ -60,8 +60,8 @@ def namespace(lab: GuestLab, name: str, host: str = "hv3") -> Path:
     return lab.machine(host).path(f"/run/netns/{name}")
 
 
-def ping(lab: GuestLab, client: str, address: str, count: int) -> bool:
-    options = f"-c{count}", "-i0.01", "-W1", "-Mdo", f"-s{FULL_SIZE}"
+def ping(lab: GuestLab, client: str, address: str, count: int, size: int = FULL_SIZE) -> bool:
+    options = f"-c{count}", "-i0.01", "-W1", "-Mdo", f"-s{size}"
     return lab.succeeds("hv3", "ip", "netns", "exec", client, "ping", *options, address)
 
 
@@ -90,11 +90,11 @@ def pinging(client: Path, address: str) -> Iterator[None]:
 
 def assert_every_packet_is_copied(lab: GuestLab, client: str, address: str, sensor_host: str = "hv3") -> None:
     with recording(namespace(lab, "ids", sensor_host)) as (sensor,):
-        until(lambda: ping(lab, client, address, 1) and sensor.echoes(0), "the mirror has started")
+        until(lambda: ping(lab, client, address, 1, size=56) and sensor.echoes(0), "the mirror has started")
     with recording(namespace(lab, "ids", sensor_host)) as (sensor,):
         ping(lab, client, address, 30)
-        until(lambda: 30 in sensor.echoes(0), "the copy of the last reply arrives")
-        assert sensor.echoes(8) == sensor.echoes(0) == Counter(range(1, 31))
+        until(lambda: 30 in sensor.echoes(0, FULL_SIZE), "the copy of the last reply arrives")
+        assert sensor.echoes(8, FULL_SIZE) == sensor.echoes(0, FULL_SIZE) == Counter(range(1, 31))
 
 
 def mirror_faults(lab: GuestLab) -> str:
@@ -110,12 +110,6 @@ def test_every_packet_arrives_before_and_after_the_source_migrates(lab: GuestLab
             until(lambda: not lab.ported("hv1", "db"), "the old port is deleted")
             replies = len(peer.echoes(0))
             until(lambda: len(peer.echoes(0)) > replies + 10, "the VM replies from its new host")
-        print(
-            "MEASURE",
-            len(peer.echoes(0)),
-            peer.echoes(0) - sensor.echoes(0),
-            peer.echoes(0) - sensor.echoes(8),
-        )
         # Duplicates are checked here, but not losses: the userspace datapath can drop any tunnel packet
         # while a TAP device is created or deleted (docs/design/tunnels.md).
         assert set(sensor.echoes(8).values()) == set(sensor.echoes(0).values()) == {1}
@@ -159,4 +153,21 @@ def test_a_sensor_vm_migrates_and_its_pause_is_reported(lab: GuestLab) -> None:
     assert_vm_receives_copies("hv2")
     lab.virsh("hv2", "suspend", "watcher")
     until(lambda: "because its VM is paused" in mirror_faults(lab), "status reports the paused sensor")
+    assert_every_packet_is_copied(lab, "peer", DB_ADDRESS)
+
+
+def test_a_sensor_that_is_cut_off_is_reported_and_the_source_keeps_working(lab: GuestLab) -> None:
+    lab.ok("fail", "link", "hv3")
+    try:
+        until(lambda: "to bridge br-3 is down" in mirror_faults(lab), "status reports the broken path")
+        from_gate = "ip", "netns", "exec", "gate", "ping", "-c1", "-W1", DB_ADDRESS
+        until(lambda: any(lab.succeeds(host, *from_gate) for host in HYPERVISORS), "the source replies")
+    finally:
+        lab.ok("heal")
+
+    def has_recovered() -> bool:
+        problems = json.loads(lab.on("hv1", "vswitchctl", "status", "--json").stdout)["problems"]
+        return not any(problem["kind"] == "tunnel" or "tunnel" in problem["reason"] for problem in problems)
+
+    until(has_recovered, "all tunnels are up")
     assert_every_packet_is_copied(lab, "peer", DB_ADDRESS)

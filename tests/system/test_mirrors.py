@@ -92,4 +92,5 @@ def test_a_mirror_survives_restarts(shared: Stack, tmp_path: Path) -> None:
     kill(int((shared.rundir / "ovs-vswitchd.pid").read_text()))
     until_pinged("web1", "10.2.0.4", "Open vSwitch forwards again")
     until(lambda: shared.in_sync("watched"), "all flows are back")
+    Unixctl(shared.rundir)("revalidator/purge")
     mirrors.check_exact_copies("both")

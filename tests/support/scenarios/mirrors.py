@@ -84,12 +84,14 @@ class Recording:
                 self._frames["out" if address[2] == socket.PACKET_OUTGOING else "in"][frame] += 1
         return self._frames["in"] + self._frames["out"] if direction == "both" else self._frames[direction]
 
-    def echoes(self, kind: int) -> Counter[int]:
+    def echoes(self, kind: int, min_length: int = 0) -> Counter[int]:
         """Count the received ICMP messages of a type (8 for a request, 0 for a reply) by sequence number."""
         return Counter(
             int.from_bytes(frame[40:42])
             for frame in self.frames().elements()
-            if frame[12:14] == b"\x08\x00" and (frame[23], frame[34]) == (socket.IPPROTO_ICMP, kind)
+            if len(frame) >= min_length
+            and frame[12:14] == b"\x08\x00"
+            and (frame[23], frame[34]) == (socket.IPPROTO_ICMP, kind)
         )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from openflow_apps.mirrors import APP
 from tests.support.documents import topology as documented_topology
 from tests.support.installed.mirror_steps import mirror_the_database
 from tests.support.paths import ROOT
@@ -13,7 +14,9 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.features.mirrors.health import judge_path
 from vswitchctl.features.mirrors.paths import MAX_SENSORS, locate_sensor
 from vswitchctl.features.mirrors.plan import warn_of_mirrors
-from vswitchctl.model.state.resources import Facts
+from vswitchctl.model.state.resources import Facts, Owner
+from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
+from vswitchctl.model.switch_mirrors import MirrorTarget, SwitchMirror
 from vswitchctl.topology import load_text
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import list_mirrored_interfaces
@@ -85,6 +88,15 @@ def test_hosts_on_a_physical_lan_need_a_tunnel_or_a_local_sensor() -> None:
     document["nodes"]["ids"]["bridge"] = "br-hv1"
     (error,) = load_text(yaml.safe_dump(document)).errors
     assert "'kind: overlay'" in error.remedy
+
+
+def test_a_bridge_on_the_path_drops_copies_of_forged_tunnel_packets() -> None:
+    owner = Owner("site", "nodes/br1")
+    mirror = SwitchMirror(MirrorTarget(owner, 9, 1), None, ((1, None),), (), (), ())
+    guard = TunnelGuard((TunnelPacket(2, 4, 4789),), frozenset())
+    switch = Switch("br1", owner, (), (), (), tunnel_guard=guard, features={"mirrors": (mirror,)})
+    first, _ = [line for table, line in lines_of(APP.compile(switch)) if table == 120]
+    assert first.endswith("udp_dst=4789,reg0=0x9/0xffff actions=drop")
 
 
 def test_a_change_of_one_node_cannot_break_a_mirror() -> None:
