@@ -1,13 +1,14 @@
-"""The web page with 1,000 endpoints on 50 hosts, in headless Chromium.
+"""Measure the maps of the web UI with 1,000 VMs on 50 hosts, in headless Chromium.
 
-draw_s_1000      from the link typed until all hosts are drawn, with a dot for each endpoint.
-unfold_s_1000    from there until each endpoint is a node with its name.
-memory_mb_1000   resident memory of the browser's process for the page, afterwards.
-frames_per_s     while the picture is moved; 60 is the most.
-floor_s          a page with 5,000 texts and no program, in the same browser.
+draw_s_1000      The time from opening the link until the logical map has a dot for each VM.
+physical_s_1000  The time to change to the physical map.
+unfold_s_1000    The time to expand all hosts, so that each VM has its name.
+memory_mb_1000   The resident memory of the browser's renderer process afterwards.
+frames_per_s     The frame rate while the logical map is panned. The maximum is 60.
+floor_s          The time that the same browser needs for a page with 5,000 texts and no script.
 
-The daemon is the real one; hosts other than its own are rows of the database alone. Each figure is the median
-of the rounds. The last line is one JSON object.
+The topology is defined in site_topology.py. One host runs a real daemon. The other hosts exist only in the
+database, and the VMs do not run. Each figure is the median of the rounds. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -22,36 +23,40 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import yaml
 from playwright.sync_api import Browser, sync_playwright
 from scale import running, settings_of, until
+from site_topology import WEB_PORTS, file_text
 from usage import resident_kb
-from worlds import HOSTS, database, store
+from worlds import Database, database, select, store_topology
 
 from vswitchctl.daemon import launch
 from vswitchctl.settings import Settings
+from vswitchctl.topology.loading.plain_data import load_data
 
-ON_EACH = 20
+VMS_PER_HOST = 20
+MIN_VMS = 120
+"""A map with fewer VMs may start with expanded hosts."""
+
 CHROMIUM = "/usr/bin/chromium"
 TIMEOUT_MS = 60_000
 
-HOSTS_DRAWN = """count => {
-  const hosts = document.querySelector('#map')?._cyreg?.cy.nodes('.folded') ?? [];
-  return hosts.reduce((sum, host) => sum + host.data('machines'), 0) === count;
-}"""
-NODES_DRAWN = "count => document.querySelector('#map')._cyreg.cy.nodes('.namespace').length === count"
+VMS_DRAWN = """([map, shape, count]) =>
+  document.querySelectorAll(`#map[aria-label^=${map}] ${shape}[data-kind=vm]`).length === count"""
 
 FRAME = "() => new Promise(requestAnimationFrame)"
 
 FRAMES = """async () => {
-  const cy = document.querySelector('#map')._cyreg.cy;
+  const map = document.querySelector('#map');
   const end = performance.now() + 2000;
   let frames = 0;
   while (performance.now() < end) {
-    cy.panBy({ x: frames % 2 ? 9 : -9, y: 3 });
+    const key = frames % 2 ? 'ArrowLeft' : 'ArrowRight';
+    map.dispatchEvent(new KeyboardEvent('keydown', { key, shiftKey: true }));
     await new Promise(requestAnimationFrame);
     frames += 1;
   }
@@ -85,16 +90,26 @@ def renderers() -> list[int]:
 
 def measure(browser: Browser, link: str, endpoints: int) -> dict[str, float]:
     page = browser.new_page(viewport={"width": 1600, "height": 1000})
-    began = time.monotonic()
-    page.goto(link)
-    page.wait_for_function(HOSTS_DRAWN, arg=endpoints, timeout=TIMEOUT_MS)
-    page.evaluate(FRAME)
-    figures = {f"draw_s_{endpoints}": time.monotonic() - began, "frames_per_s": page.evaluate(FRAMES)}
-    began = time.monotonic()
-    page.locator("#fold").click()
-    page.wait_for_function(NODES_DRAWN, arg=endpoints, timeout=TIMEOUT_MS)
-    page.evaluate(FRAME)
-    figures[f"unfold_s_{endpoints}"] = time.monotonic() - began
+
+    def time_until_drawn(action: Callable[[], object], map_name: str, shape: str = "") -> float:
+        began = time.monotonic()
+        action()
+        page.wait_for_function(VMS_DRAWN, arg=[map_name, shape, endpoints], timeout=TIMEOUT_MS)
+        page.evaluate(FRAME)
+        return time.monotonic() - began
+
+    def open_map() -> None:
+        page.goto(link)
+        page.evaluate("location.hash = 'map'")
+
+    figures = {
+        f"draw_s_{endpoints}": time_until_drawn(open_map, "Logical"),
+        "frames_per_s": page.evaluate(FRAMES),
+        f"physical_s_{endpoints}": time_until_drawn(
+            page.locator("a[href='#map/physical']").click, "Physical"
+        ),
+        f"unfold_s_{endpoints}": time_until_drawn(page.locator("#fold").click, "Physical", ".map-chip"),
+    }
     figures[f"memory_mb_{endpoints}"] = max(map(resident_kb, renderers())) / 1024
     page.close()
     return figures | {"floor_s": floor(browser)}
@@ -111,9 +126,9 @@ def floor(browser: Browser) -> float:
     return took
 
 
-def measured(settings: Settings, rounds: int, endpoints: int) -> list[dict[str, float]]:
+def measured(settings: Settings, intent: Database, rounds: int, endpoints: int) -> list[dict[str, float]]:
     with running(settings), page_link(settings) as link, sync_playwright() as playwright:
-        until(settings.api_socket.exists, "the daemon answers")
+        until(lambda: bool(intent.transact(select("Applied", []))[0]["rows"]), "the daemon applies the site")
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         found = [measure(browser, link, endpoints) for _ in range(rounds)]
         browser.close()
@@ -123,16 +138,18 @@ def measured(settings: Settings, rounds: int, endpoints: int) -> list[dict[str, 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--endpoints", type=int, default=1000, help=f"a multiple of {ON_EACH * HOSTS}")
+    parser.add_argument("--endpoints", type=int, default=1000, help=f"The number of VMs, at least {MIN_VMS}.")
     asked = parser.parse_args()
+    if asked.endpoints < MIN_VMS:
+        parser.error(f"--endpoints must be at least {MIN_VMS}")
     directory = Path(tempfile.mkdtemp(prefix="vb", dir="/tmp"))
     try:
         with database(directory) as intent:
-            for number in range(asked.endpoints // ON_EACH // HOSTS):
-                store(intent, number, ON_EACH)
-            settings = settings_of(directory, intent)
+            text = file_text(asked.endpoints // VMS_PER_HOST, asked.endpoints, (), WEB_PORTS)
+            store_topology(intent, load_data(yaml.safe_load(text), {}).require(), {})
+            settings = settings_of(directory, intent).model_copy(update={"host": "hv1"})
             try:
-                found = measured(settings, asked.rounds, asked.endpoints)
+                found = measured(settings, intent, asked.rounds, asked.endpoints)
             finally:
                 launch.down(settings, True, lambda _: None)
     finally:

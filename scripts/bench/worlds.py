@@ -158,8 +158,12 @@ def database(directory: Path) -> Iterator[Database]:
 def store(database: Database, number: int, ports: int = PORTS) -> None:
     """Store topology `w{number}`: the rows that a daemon writes, without its looks at all the others."""
     topology = world(number, ports)
+    store_topology(database, topology, dict.fromkeys(topology.networks, number + 1))
+
+
+def store_topology(database: Database, topology: Topology, vnis: dict[str, int]) -> None:
+    """Write the rows of a topology. The hosts of the topology need not exist."""
     tags, zones = allocate_tags(topology, {}), allocate_zones(topology, {}, ())
-    vnis = dict.fromkeys(topology.networks, number + 1)
     part = to_part(topology, {}, tags, "", None, zones, allocate_meters(topology, {}), vnis)
     part.columns |= {"generation": 1, "revision": 1}
     database.transact(*operations(part, None))

@@ -89,7 +89,7 @@ export function MapView() {
   const actions = (
     <>
       <Tabs label="Maps" tabs={tabs} />
-      <button onClick={() => setFolding({ all: !foldsAll })}>
+      <button id="fold" onClick={() => setFolding({ all: !foldsAll })}>
         {foldsAll ? "Expand all" : "Collapse all"}
       </button>
     </>
