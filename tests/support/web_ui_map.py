@@ -15,7 +15,8 @@ FIND_OVERLAPS = """svg => {
     return { element, name: element.parentNode.dataset.id, left, right, top, bottom };
   });
   const overlap = (a, b, margin) =>
-    a.left + margin < b.right && b.left < a.right - margin && a.top + margin < b.bottom && b.top < a.bottom - margin;
+    a.left + margin < b.right && b.left < a.right - margin &&
+    a.top + margin < b.bottom && b.top < a.bottom - margin;
   const [labels, cards] = [boxes('[data-id] > text'), boxes('.map-card > rect')];
   const problems = new Set(labels.length ? [] : ['the map has no labels']);
   for (const path of svg.querySelectorAll('.map-wire')) {
@@ -23,8 +24,10 @@ FIND_OVERLAPS = """svg => {
     for (let distance = 0; distance <= length; distance += 6) {
       const { x, y } = path.getPointAtLength(distance).matrixTransform(matrix);
       const point = { left: x, right: x, top: y, bottom: y };
-      for (const label of labels) if (overlap(label, point, 0)) problems.add(`a line crosses the label of ${label.name}`);
-      for (const card of cards) if (overlap(card, point, 2 * matrix.a)) problems.add(`a line crosses ${card.name}`);
+      for (const label of labels)
+        if (overlap(label, point, 0)) problems.add(`a line crosses the label of ${label.name}`);
+      for (const card of cards)
+        if (overlap(card, point, 2 * matrix.a)) problems.add(`a line crosses ${card.name}`);
     }
   }
   for (const list of [labels, cards, boxes('.map-frame > rect')]) {

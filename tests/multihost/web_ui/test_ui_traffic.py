@@ -8,12 +8,17 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import yaml
 from playwright.sync_api import Page, expect
 
+from tests.support.api.rest import rest
 from tests.support.browser import assert_accessible, rows, save_screenshot, show
+from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.web_ui_site import SITE
 from tests.support.web_ui_map import drawn, show_path
+from vswitchctl.lab.lab import API_SOCKET
+from vswitchctl.time_scale import scaled
 
 CONNECT = """
 import socket, time
@@ -133,3 +138,28 @@ def test_a_cell_of_the_matrix_leads_to_its_path(page: Page) -> None:
     save_screenshot(page, "matrix-cell")
     other_ports.get_by_role("link", name="Trace").click()
     expect(page.locator(".verdict.bad")).to_contain_text("blocked by the ACLs of db-3:eth0")
+
+
+def test_a_path_from_the_outside_finds_the_host_that_translates(page: Page, site: Lab) -> None:
+    document = yaml.safe_load(SITE)
+    document["networks"]["wan"] = {"tenant": "world", "subnets": ["192.0.2.0/24"], "gateway": "192.0.2.2"}
+    document["nodes"]["rack"]["trunk"]["wan"] = 104
+    forwards = [{"port": 2200, "to": "db-3:22"}]
+    document["routers"]["edge"] |= {"outside": "wan", "nat": "192.0.2.10", "forwards": forwards}
+
+    def is_translated() -> bool:
+        page.get_by_role("button", name="Trace", exact=True).click()
+        page.wait_for_timeout(scaled(2) * 1000)  # Another click would cancel the trace.
+        return page.locator(".stage[data-kind=nat]").count() > 0
+
+    with rest(site.machine("hv1").path(API_SOCKET)) as http:
+        generation = http.get("/topologies/site").json()["view"]["generation"]
+        try:
+            http.put("/topologies/site?wait=60", json={"topology": document}).raise_for_status()
+            show_path(page, "192.0.2.99", "192.0.2.10", protocol="tcp", port=2200)
+            until(is_translated, "a host has become the active gateway host")
+            expect(page.locator(".stage[data-kind=nat]")).to_contain_text("10.2.0.13:22")
+            save_screenshot(page, "nat-path")
+        finally:
+            show(page, "map")
+            http.post(f"/topologies/site:rollback?generation={generation}&wait=60").raise_for_status()

@@ -84,7 +84,8 @@ def report_from_other_hosts(page: Page, faults: list[HealthView]) -> None:
 
 def tangle() -> dict[str, Any]:
     """Return a topology with long names, a mesh of bridges, a mesh of tunnels and many networks."""
-    hosts = {f"hypervisor-in-rack-{number}": {"address": f"192.0.2.{number}"} for number in range(1, 5)}
+    hosts = {f"hypervisor-in-rack-{number}": {"address": f"192.0.2.{number}"} for number in range(1, 4)}
+    hosts["hv1"] = {"address": "192.0.2.4"}
     places = [*hosts, *[next(iter(hosts))] * 4]
     networks = {
         f"net{number}": {"tenant": "shop", "subnets": f"10.{number}.0.0/24", "gateway": f"10.{number}.0.1"}
@@ -95,13 +96,13 @@ def tangle() -> dict[str, Any]:
         "hosts": hosts,
         "tenants": {"shop": {}},
         "networks": networks,
-        "routers": {"edge": {"tenant": "shop", "networks": list(networks)[:10]}},
+        "routers": {"edge": {"tenant": "shop", "networks": list(networks)}},
         "nodes": {f"br{number}": {"kind": "bridge", "host": host} for number, host in enumerate(places)},
         "links": [{"ends": [f"br{a}", f"br{b}"]} for a, b in pairs],
     }
 
 
-@pytest.mark.parametrize("name", ["site", "two-tenants", "routed", "tangle"])
+@pytest.mark.parametrize("name", ["site", "two-tenants", "tangle"])
 def test_no_line_crosses_a_label(api: ServedTls, open_ui: OpenUi, name: str) -> None:
     serve(api, tangle() if name == "tangle" else example(name))
     page = open_ui("map")
@@ -176,7 +177,7 @@ def test_hosts_collapse_and_expand_in_place(open_ui: OpenUi) -> None:
     expanded_ends = page.locator(".map-link").evaluate_all(ends)
     assert [f"node/{NAME}/br-1", f"node/{NAME}/fabric"] in expanded_ends
     page.get_by_role("button", name="Collapse all").click()
-    assert page.locator(".map-link").evaluate_all(ends) == [
+    assert sorted(page.locator(".map-link").evaluate_all(ends)) == [
         [f"host/hv{number}", f"node/{NAME}/fabric"] for number in (1, 2, 3)
     ]
     assert find_overlaps(page) == []

@@ -11,10 +11,15 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import UserError
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.traffic import HostTraffic, ReachabilityView
+from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes
 
 MAX_MATRIX_GROUPS = 100
 """A reachability matrix has at most this many rows. The work grows with the square of this number."""
+
+EXPERIMENTAL_PROTOCOL = 253
+"""This IP protocol number (RFC 3692) stands for the protocols that no rule names."""
 
 router = noun_router("trace")
 
@@ -42,7 +47,7 @@ def reachability(
 ) -> ReachabilityView:
     """Compute the reachability matrix of a topology, without checking the installed flows."""
     stored = host.inventory.stored(name)
-    matrix = ExpectedMatrix(stored.topology)
+    matrix = ExpectedMatrix(stored.topology, _list_all_classes(stored.topology))
     ends = select_endpoints(matrix, within)
     if (count := len({matrix.class_of[end] for end in ends})) > MAX_MATRIX_GROUPS:
         raise UserError(
@@ -53,3 +58,13 @@ def reachability(
     return ReachabilityView(
         topology=name, generation=stored.generation, traffic=classes, groups=groups, cells=cells
     )
+
+
+def _list_all_classes(topology: Topology) -> tuple[Traffic, ...]:
+    """Return the traffic classes of `verify`, and a class for the remaining protocols.
+
+    Without the additional class, ACLs that deny only TCP and ICMP would appear to block all traffic.
+    """
+    classes = list_traffic_classes(topology)
+    versions = sorted({traffic.version for traffic in classes} - {0})
+    return (*classes, *(Traffic("other protocols", version, EXPERIMENTAL_PROTOCOL) for version in versions))

@@ -87,8 +87,12 @@ class Attribution:
         traffic = Traffic("", version, protocol, original.destination_port or 0)
         peer_bits = self._rulings.bits(version, peer)
         ruling = self._rulings.opens(interface.acls, traffic, inward=inbound, peer=peer_bits)
+        if not ruling.passes and interface.audit:
+            blocker = f"{ruling.acl} rule {ruling.rule}" if ruling.rule else "the default deny"
+            line = line_of(self._stored, f"acls/{ruling.acl or interface.acls[0]}", ruling.rule)
+            return {"verdict": "audited", "reason": f"{blocker} would block it", "line": line}
         if not ruling.passes:
-            return {"reason": "the connection is older than the rules, or is related to another connection"}
+            return {"reason": "no current rule matches the addresses and the port of the connection"}
         if not ruling.rule:
             return {"reason": f"the ACLs have no {'inbound' if inbound else 'outbound'} rules"}
         line = line_of(self._stored, f"acls/{ruling.acl}", ruling.rule)

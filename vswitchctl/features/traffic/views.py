@@ -25,6 +25,9 @@ MAX_ALLOWED_ROWS = 200
 MIN_READ_INTERVAL = 1.0
 """All requests within this many seconds share one reading of the switch."""
 
+MAX_GAPLESS_INTERVAL = 8.0
+"""With a longer interval, a drop can expire from the flow cache between two readings."""
+
 
 def _attributions(intent: Intent) -> dict[str, Attribution]:
     return {name: Attribution(stored) for name, stored in intent.items()}
@@ -58,8 +61,11 @@ class TrafficService:
             if (began := time.monotonic()) >= self._next_read_time:
                 self._cached = self._read()
                 # A dump occupies the main thread of ovs-vswitchd, so a slow dump is repeated less often.
-                duration = time.monotonic() - began
-                self._next_read_time = began + max(MIN_READ_INTERVAL, duration / MAX_TIME_SHARE)
+                interval = max(MIN_READ_INTERVAL, (time.monotonic() - began) / MAX_TIME_SHARE)
+                self._next_read_time = began + interval
+                if interval > MAX_GAPLESS_INTERVAL:
+                    gap = f"the switch is busy, so its traffic is read only every {interval:.0f} seconds"
+                    self._cached = self._cached.model_copy(update={"gaps": (*self._cached.gaps, gap)})
             rows = tuple(row for row in self._cached.traffic if topology in (None, row.topology))
             return HostTraffic(traffic=rows, gaps=self._cached.gaps)
 

@@ -34,6 +34,7 @@ export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onTogg
   const clicked = useRef("");
   const anchor = useRef<{ id: string; center: Point }>();
   const [size, setSize] = useState<Size>();
+  const [selectedSide, setSelectedSide] = useState("left");
   const arrange = useMemo(() => prepareLayout(scene), [scene, fontRevision.value]);
   const drawing = useMemo(() => size && arrange(size), [arrange, size?.width, size?.height]);
   const shapes = useMemo(() => drawing && <Shapes drawing={drawing} marks={marks} />, [drawing, marks]);
@@ -58,7 +59,10 @@ export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onTogg
   useLayoutEffect(() => viewport.current?.fit(), [fitKey]);
   useLayoutEffect(() => {
     const element = find(selected);
-    if (element && selected !== clicked.current) viewport.current?.reveal(element);
+    if (!element) return;
+    if (selected !== clicked.current) viewport.current?.reveal(element);
+    // The summary of the selected object opens on the other side, so that it does not cover the object.
+    setSelectedSide(centerOf(element).x > centerOf(svg.current!).x + 1 ? "right" : "left");
   }, [selected, Boolean(drawing)]);
 
   function toggle(event: Event) {
@@ -78,7 +82,7 @@ export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onTogg
   }
 
   return (
-    <div class="map-canvas">
+    <div class="map-canvas" data-selected-side={selectedSide}>
       <svg
         ref={svg}
         id="map"

@@ -83,8 +83,10 @@ export function sizeCard(card: Card, hasDots: boolean): SizedCard {
           ({ name, note }) => labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0),
         ),
       );
-  // The chips form a block that is somewhat wider than high.
-  const balancedColumns = Math.round(Math.sqrt((2.1 * chips.length * (height + gap)) / (width + gap)));
+  // The chips form a block that is wider than high.
+  const balancedColumns = Math.round(
+    Math.sqrt(((hasDots ? 2.1 : 5) * chips.length * (height + gap)) / (width + gap)),
+  );
   const columns = Math.max(1, balancedColumns, Math.floor((textWidth + gap) / (width + gap)));
   const innerWidth = Math.max(textWidth, columns * (width + gap) - gap);
   const step = hasDots ? width + gap : (innerWidth + gap) / columns;

@@ -31,6 +31,10 @@ function deciding(observations: Observation[]): Observation {
   )[0];
 }
 
+function isPartial({ source_address, to_address, protocol, port }: Observation): boolean {
+  return !source_address || !to_address || (port === null && !protocol.startsWith("icmp"));
+}
+
 export class TrafficHistory {
   /** The latest observation at each ACL, by the key of the row. */
   readonly #rows = new Map<string, Map<string, Observation>>();
@@ -49,6 +53,8 @@ export class TrafficHistory {
         seen.to_address,
         seen.protocol,
         seen.port,
+        // If a header is unknown, different verdicts can belong to different packets.
+        isPartial(seen) && [seen.acl, seen.rule, seen.reason],
       ].join();
       this.#rows.set(key, (this.#rows.get(key) ?? new Map()).set(seen.direction, seen));
     }
