@@ -23,7 +23,7 @@ from vswitchctl.time_scale import scaled
 CONNECT = """
 import socket, time
 for _ in range(300):
-    for port in (5432, 2222):
+    for port in (5432, 5433):
         with socket.socket() as client:
             client.settimeout(0.1)
             client.connect_ex(("10.2.0.13", port))
@@ -49,7 +49,7 @@ def connecting(site: Lab) -> Iterator[subprocess.Popen[str]]:
 def test_rows_show_the_rule_without_log_and_lead_to_the_path(page: Page, site: Lab) -> None:
     show(page, "traffic")
     traffic = rows(page, "Traffic").filter(has_text=re.compile("web-1 10.1.0.11.*db-3 10.2.0.13"))
-    allowed, blocked = traffic.filter(has_text="tcp 5432"), traffic.filter(has_text="tcp 2222")
+    allowed, blocked = traffic.filter(has_text="tcp 5432"), traffic.filter(has_text="tcp 5433")
     with connecting(site):
         expect(allowed).to_contain_text(re.compile("allowed.*postgres rule 1.*hv3"))
         expect(blocked).to_contain_text(re.compile("blocked.*no inbound rule.*hv3"))
@@ -61,7 +61,7 @@ def test_rows_show_the_rule_without_log_and_lead_to_the_path(page: Page, site: L
     page.get_by_label("Verdict", exact=True).select_option("denied")
     expect(allowed).to_have_count(0)
 
-    blocked.get_by_text("tcp 2222").click()
+    blocked.get_by_text("tcp 5433").click()
     expect(page.locator(".verdict.bad")).to_contain_text("no inbound rule allows the packet")
     expect(page.locator(".stage strong")).to_have_text(
         ["Source", "Outbound ACL", "Router", "VLAN", "Inbound ACL"]
@@ -144,6 +144,7 @@ def test_a_path_from_the_outside_finds_the_host_that_translates(page: Page, site
     document = yaml.safe_load(SITE)
     document["networks"]["wan"] = {"tenant": "world", "subnets": ["192.0.2.0/24"], "gateway": "192.0.2.2"}
     document["nodes"]["rack"]["trunk"]["wan"] = 104
+    document["routers"]["edge"]["routes"] = [{"to": "default", "via": "192.0.2.1"}]
     forwards = [{"port": 2200, "to": "db-3:22"}]
     document["routers"]["edge"] |= {"outside": "wan", "nat": "192.0.2.10", "forwards": forwards}
 
@@ -156,7 +157,7 @@ def test_a_path_from_the_outside_finds_the_host_that_translates(page: Page, site
         generation = http.get("/topologies/site").json()["view"]["generation"]
         try:
             http.put("/topologies/site?wait=60", json={"topology": document}).raise_for_status()
-            show_path(page, "192.0.2.99", "192.0.2.10", protocol="tcp", port=2200)
+            show_path(page, "203.0.113.9", "192.0.2.10", protocol="tcp", port=2200)
             until(is_translated, "a host has become the active gateway host")
             expect(page.locator(".stage[data-kind=nat]")).to_contain_text("10.2.0.13:22")
             save_screenshot(page, "nat-path")

@@ -67,6 +67,9 @@ The flows with the most drops are traced first. The remaining flows are only cou
 _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
 """This pattern extracts the output ports from the actions of a flow that floods a packet."""
 
+_IPV6_TUPLE_PORTS = re.compile(r"(ct_tuple6\([^)]*)src_port=([^,]*),dst_port=")
+"""Open vSwitch 3.1 dumps these two fields with names that its own `ofproto/trace` refuses."""
+
 _HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label", "tcp_flags"})
 """The headers that are not reported. Open vSwitch prints TCP flags as names, which a filter cannot parse."""
 
@@ -217,8 +220,9 @@ class LiveService:
         )  # fmt: skip
 
     def _trace_flow(self, growth: DroppingFlow) -> Traced | None:
+        key = _IPV6_TUPLE_PORTS.sub(r"\1tp_src=\2,tp_dst=", growth.flow.key)
         try:
-            traced = parse_trace(self._appctl("ofproto/trace", growth.kind, growth.flow.key))
+            traced = parse_trace(self._appctl("ofproto/trace", growth.kind, key))
         except (UserError, ValueError):
             # The datapath flow may have expired since the dump, in which case it cannot be traced.
             return None

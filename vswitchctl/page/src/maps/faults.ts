@@ -18,9 +18,9 @@ export function placeFaults(site: Site, faults: readonly Fault[]): void {
   const causes = new Set(
     faults.filter((fault) => fault.health === "down" && isLocal(fault)).map(({ cause }) => cause),
   );
-  const ownFaults = faults.filter(
-    (fault) => isLocal(fault) || !fault.explained_by.some((cause) => causes.has(cause)),
-  );
+  const isConsequence = (fault: Fault) =>
+    fault.explained_by.some((cause) => cause !== fault.cause && causes.has(cause));
+  const ownFaults = faults.filter((fault) => isLocal(fault) || !isConsequence(fault));
   const suspectsOf = findSuspects(ownFaults);
   for (const fault of ownFaults) {
     const node = site.nodes.get(nodeId(fault));
@@ -37,6 +37,7 @@ export function placeFaults(site: Site, faults: readonly Fault[]): void {
     }
     // A router or a DHCP server is not a node, so its fault marks the host that observes the fault.
     const isOfHost = fault.kind === "host" || fault.kind === "switch";
+    if (!isOfHost && isConsequence(fault)) continue;
     site.hosts.get(fault.host)?.faults.push(isOfHost ? fault : degraded(fault));
     for (const local of fault.kind === "switch" ? (site.onHost.get(fault.host) ?? []) : []) {
       if (local.kind === "bridge") local.faults.push(fault);

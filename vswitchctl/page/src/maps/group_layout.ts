@@ -78,7 +78,7 @@ export function layOutGroup(group: Group, lines: Line[]): GroupLayout {
   };
   return {
     group,
-    width: Math.max(titleWidth, Math.max(...xs) + offset.x + margin),
+    width: Math.max(titleWidth, Math.max(...xs) + offset.x + Math.min(margin, 2 * padding)),
     height: Math.max(...ys) + offset.y + padding,
     cards: [...cards.values()].map((card) => moved(card, offset)),
     routes: new Map([...routes].map(([line, route]) => [line, route.map((point) => moved(point, offset))])),

@@ -35,7 +35,7 @@ export function Inspector({
   const faults = [...new Map(item.faults.map((fault) => [fault.reason, fault])).values()];
   const facts: [string, ComponentChildren][] = [
     [
-      "Status",
+      "Sync status",
       item.status && (
         <>
           <StateBadge state={item.status} /> {item.reason}

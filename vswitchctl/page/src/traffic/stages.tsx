@@ -39,6 +39,7 @@ export function Stages({ way, topology }: { way: Schemas["Way"]; topology: strin
     <ol class="stages">
       {way.stages.map((stage) => {
         const [title, Icon] = KINDS[stage.kind] ?? [stage.kind, Split];
+        const fault = stage.kind === "fault" ? way.fault : undefined;
         const [, section, acl] = stage.entity.split("/");
         // A flow without a match only passes every packet to the next table.
         const hops = (stage.hops ?? [])
@@ -50,14 +51,14 @@ export function Stages({ way, topology }: { way: Schemas["Way"]; topology: strin
             <div class="row">
               <strong>{title}</strong>
               <span class="soft">
-                {[...new Set([stage.host, stage.to_host])].filter(Boolean).join(" → ")}
+                {[...new Set([fault?.host || stage.host, stage.to_host])].filter(Boolean).join(" → ")}
               </span>
               <SourceLink topology={topology} source={stage.source} />
               {section === "acls" && stage.rule > 0 && (
                 <EditRuleButton topology={topology} acl={acl} rule={stage.rule} />
               )}
             </div>
-            <p>{stage.text.replace(` (${stage.source})`, "")}</p>
+            <p>{fault?.reason ?? stage.text.replace(` (${stage.source})`, "")}</p>
             {hops.length > 0 && (
               <details>
                 <summary>{count(hops.length, "flow")}</summary>
