@@ -52,7 +52,8 @@ def find_views(read: Callable[[str], Any]) -> dict[str, str]:
         "overview": "overview",
     }
     for kind, path in (("router", "/routers"), ("acl", "/acls:summary")):
-        views |= {kind: f"{kind}/{item['topology']}/{item['name']}" for item in read(path)[:1]}
+        if objects := read(path):
+            views[kind] = f"{kind}/{objects[0]['topology']}/{objects[0]['name']}"
     return views
 
 
@@ -86,9 +87,9 @@ def main() -> None:
     parser.add_argument("file", type=Path, nargs="?", help="A topology file with a host named hv1.")
     arguments = parser.parse_args()
     lab = Lab(arguments.file or Path(__file__).with_name("shop.yaml"))
+    lab.up()
     with ExitStack() as cleanup:
         cleanup.callback(lab.down)
-        lab.up()
         start_pings(lab, cleanup)
         with lab_ui(lab.name) as link, chromium() as browser, open_page(browser, link) as page:
             expect_no_problem(page)

@@ -15,6 +15,7 @@ routers:
     tenant: shop
     networks: [web, db]
     outside: wan
+    routes: [{to: default, via: 198.51.100.1}]
     nat: 198.51.100.10
     forwards: [{port: 443, to: [web-1, web-2, web-3]}]
 
@@ -43,6 +44,7 @@ nodes:
   db-2: {kind: namespace, tenant: shop, interfaces: {eth0: {network: db, ip: 10.2.0.12/24, acls: postgres}}}
   runner-1: {kind: namespace, tenant: lab, interfaces: {eth0: {network: test, ip: 10.3.0.11/24}}}
   runner-2: {kind: namespace, tenant: lab, interfaces: {eth0: {network: test, ip: 10.3.0.12/24}}}
+  upstream: {kind: namespace, tenant: world, interfaces: {eth0: {network: wan, ip: 198.51.100.1/24, allowed: [{ip: 0.0.0.0/0}]}}}
 
 links:
   - {ends: [br-hv1, rack]}
@@ -55,3 +57,4 @@ links:
   - {ends: ["db-2:eth0", br-hv3]}
   - {ends: ["runner-1:eth0", br-hv1]}
   - {ends: ["runner-2:eth0", br-hv3]}
+  - {ends: ["upstream:eth0", br-hv1]}

@@ -47,7 +47,7 @@ from vswitchctl.model.views.plan import (
     TrafficChange,
 )
 from vswitchctl.model.views.status import StatusView
-from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView
+from vswitchctl.model.views.tokens import CallerView, CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
 
 NAME: Final = "web"
@@ -364,6 +364,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     ),
     NewToken(role=Role.VIEWER, name="grafana"),
     TokenView(**TOKEN),
+    CallerView(name="token grafana", role=Role.VIEWER),
     CreatedToken(**TOKEN, secret="vsc_3f0c9a7d21be_..."),  # noqa: S106  # This secret is only an example.
     Problem(
         type="urn:vswitchctl:problem:invalid-topology", title="invalid topology", status=422,

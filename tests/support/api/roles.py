@@ -124,6 +124,7 @@ TABLE = {
     "GET /traffic": Ask("/traffic", V),
     "GET /topologies/{name}:reachability": Ask("/topologies/none:reachability", V, 404),
     "GET /metrics": Ask("/metrics", V),
+    "GET /caller": Ask("/caller", V, tenant=200),
     "GET /tokens": Ask("/tokens", A),
     "POST /tokens": Ask("/tokens", A, 201, body={"role": "viewer"}),
     "DELETE /tokens/{token}": Ask("/tokens/none", A, 404),

@@ -78,7 +78,7 @@ WITHOUT = {
     *("GET /vms:discover", "GET /migrations/{migration}", "POST /topologies:validate"),
     *("GET /topologies/{topology}/history/{generation}", "GET /topologies/{topology}/networks/{name}"),
     *("GET /topologies/{topology}/qos/{name}", "GET /topologies/{topology}/routers/{name}"),
-    *("GET /map", "POST /topologies:read", "GET /topologies/{topology}:text"),
+    *("GET /map", "GET /caller", "POST /topologies:read", "GET /topologies/{topology}:text"),
     *("GET /topologies:history", "GET /events:latest", "GET /protections", "GET /hosts/{name}/liveness"),
     *(
         "POST /topologies/{topology}/nodes/{name}:plan",

@@ -73,10 +73,10 @@ def test_a_tenant_sees_only_its_own_objects_and_faults(open_ui, api) -> None:
 
 
 def test_the_actions_follow_the_role_of_the_token(open_ui, api) -> None:
-    page = open_ui(f"node/{NAME}/red-1", expected=["status of 401"], name="first")
+    page = open_ui(f"node/{NAME}/red-1", expected=["status of 401", "net::ERR_.*/api/"])
     expect(page.locator(".view-header button")).to_have_text(["Verify"])
-    with api.client(api.secret(role=Role.ADMIN)) as http:
-        http.delete("/tokens/first").raise_for_status()
+    (token,) = api.tokens.tokens()
+    api.tokens.revoke(token.id)  # The daemon also cuts off the open requests of the token.
     expect(page.locator("h1")).to_have_text("Log in")
     expect(page.get_by_role("alert")).to_contain_text("token")
     assert_accessible(page)

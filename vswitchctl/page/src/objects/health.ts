@@ -88,6 +88,10 @@ export function healthOfNode(node: MapNode): ObjectHealth {
       affectsWholeHost(check) &&
       (check.health === "down" || (node.kind === "bridge" && check.kind === "switch")),
   );
+  // A bridge still forwards packets if one of its mirrors is down.
+  if (node.kind === "bridge" && !worstHealth(hostChecks) && checksOf(node).every(({ kind }) => kind === "mirror")) {
+    return summarizeComposite([...hostChecks, ...checksOf(node)]);
+  }
   const risks = isEndpoint(node)
     ? rootFaultsByHost.value.get(node.host)?.filter((fault) => mayAffect(fault, node))
     : [];

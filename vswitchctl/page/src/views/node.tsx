@@ -28,6 +28,7 @@ import { AuditNotice, RulesCard } from "./acls";
 import { stateColumn } from "./columns";
 import { RecentEvents } from "./events";
 import { Detail, detailView, TableCard } from "./frames";
+import { MirrorsCard } from "./mirrors";
 import { EndpointsCard, InterfacesCard, NODE_COLUMNS } from "./node_tables";
 import { NAT_COLUMNS } from "./routers";
 import { latestMigrations, MIGRATION_COLUMNS } from "./vms";
@@ -91,7 +92,8 @@ function EndpointTables({ node }: { node: MapNode }) {
     <>
       <InterfacesCard rows={interfacesOf(node)} />
       {node.acls.length > 0 && <RulesCard topology={node.topology} names={node.acls} />}
-      <TableCard label="NAT" rows={natRows} columns={NAT_COLUMNS} />
+      <MirrorsCard node={node} />
+<TableCard label="NAT" rows={natRows} columns={NAT_COLUMNS} />
       <TableCard label="NICs in libvirt" rows={domainOf(node)?.nics} columns={NIC_COLUMNS} />
       <TableCard
         label="Migrations"

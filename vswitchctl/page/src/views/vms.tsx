@@ -7,6 +7,7 @@ import { idOf, isEndpoint, nodes, unmanagedDomains } from "../objects/nodes";
 import { interfaces, migrations, vms } from "../state/inventory";
 import { linkColumn, stateColumn } from "./columns";
 import { TabbedView } from "./frames";
+import { MirrorTable } from "./mirrors";
 import { ENDPOINT_COLUMNS, INTERFACE_COLUMNS } from "./node_tables";
 
 export const MIGRATION_COLUMNS: Column<Schemas["MigrationView"]>[] = [
@@ -67,6 +68,7 @@ const TABS = {
   Interfaces: () => (
     <Table label="Interfaces" rows={interfaces.data.value} columns={INTERFACE_COLUMNS} rowKey={idOf} fill />
   ),
+  Mirrors: MirrorTable,
   Migrations: () => (
     <Table
       label="Migrations"
