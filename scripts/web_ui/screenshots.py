@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import shutil
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, chdir
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -86,8 +86,10 @@ def main() -> None:
     parser.add_argument("directory", type=Path, help="The directory for the screenshots.")
     parser.add_argument("file", type=Path, nargs="?", help="A topology file with a host named hv1.")
     arguments = parser.parse_args()
-    lab = Lab(arguments.file or Path(__file__).with_name("shop.yaml"))
-    lab.up()
+    file = arguments.file or Path(__file__).with_name("shop.yaml")
+    lab = Lab(Path(file.name))
+    with chdir(file.parent):  # The views then cite the file without its directory.
+        lab.up()
     with ExitStack() as cleanup:
         cleanup.callback(lab.down)
         start_pings(lab, cleanup)

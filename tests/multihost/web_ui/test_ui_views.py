@@ -29,7 +29,7 @@ VIEWS = {
     "host/hv3": "Uplinks: eno1",
     "vms": "10.3.0.12, 10.2.0.12",
     "node/site/db-3": "tcp 5432",
-    "networks": "10.3.0.0/24",
+    "networks": "103",
     "network/site/db": "app-2:eth1",
     "routers": "edge",
     "router/site/edge": "10.2.0.0/24",
@@ -37,7 +37,7 @@ VIEWS = {
     "acl/site/postgres": "db-3:eth0",
     "traffic": "Traffic",
     "events": "Message",
-    "edit/site": "postgres",
+    "edit/site": "10.1.0.0/24",
     "history": "site",
     "find/10.2.0.13": "10.2.0.0/24",
 }

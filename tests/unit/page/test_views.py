@@ -12,11 +12,11 @@ from playwright.sync_api import Page, expect
 
 from tests.support.api.memory_service import Stored
 from tests.support.api.served_tls import ServedTls
-from tests.support.browser import FAILED_REQUEST, assert_accessible, card, rows, show
+from tests.support.browser import FAILED_REQUEST, assert_accessible, card, rows, save_screenshot, show
 from tests.support.paths import TOPOLOGIES
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView
-from vswitchctl.model.views.objects import AddressView
+from vswitchctl.model.views.objects import AddressView, NatView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import EvacuationProgress
@@ -106,6 +106,7 @@ def test_search_finds_every_kind_of_object(open_ui, api) -> None:
         "FD00:2:0::0013": ["db-3", "db"],
         "AB-CD-EF": ["db-3"],
         "203.0.113.5": ["admins"],
+        "vlan 102": ["db"],
         "postg": ["postgres"],
         "world": ["world", "wan"],
         "lab hv2": ["lab-2"],
@@ -144,6 +145,25 @@ def test_a_detail_view_opens_by_keyboard_on_a_phone_and_follows_changes(open_ui,
     store(api, document)
     refresh(page)
     expect(card(page, "Summary")).to_contain_text("10.30.1.99")
+
+
+def test_audit_mode_mirrors_and_failed_targets_are_shown(open_ui, api) -> None:
+    document = example(NAME)
+    document["acls"] = {"closed": [{"direction": "in", "action": "deny"}]}
+    document["networks"]["span"] = {"tenant": "red"}
+    document["nodes"]["red-3"]["interfaces"]["eth0"] = {"network": "span"}
+    document["nodes"]["red-1"]["interfaces"]["eth0"] |= {"acls": ["closed"], "audit": True, "mirror": {"to": "red-3:eth0"}}
+    store(api, document)
+    sensor_fault = fault("mirror", "interfaces/red-3:eth0", "its link is down")
+    api.service.health_views = (sensor_fault.model_copy(update={"name": "red-3:eth0"}),)
+    target = NatView(topology=NAME, router="edge", entity="routers/edge", number=1, tenant="red", kind="forward", outside="wan", address="192.0.2.10", interface="red-1:eth0", check="/healthz", health="down", state="failed")
+    page = open_ui("vms")
+    page.route("**/api/v1/nat", lambda route: route.fulfill(json=[target.model_dump()]))
+    rows(page, "VMs").filter(has_text="audit").get_by_role("link", name="red-1").click()
+    expect(page.locator("main")).to_contain_text("Audit mode is on for red-1:eth0")
+    expect(rows(page, "Mirrors")).to_contain_text("red-3:eth0sent and received packetsdownits link is down")
+    expect(rows(page, "NAT")).to_contain_text("failed/healthzdown")
+    save_screenshot(page, "audit-and-mirror")
 
 
 def test_a_table_of_5000_rows_sorts_filters_and_renders_few_rows(open_ui) -> None:

@@ -95,7 +95,10 @@ export function healthOfNode(node: MapNode): ObjectHealth {
   const risks = isEndpoint(node)
     ? rootFaultsByHost.value.get(node.host)?.filter((fault) => mayAffect(fault, node))
     : [];
-  return summarize([...hostChecks, ...checksOf(node)], risks);
+  const health = summarize([...hostChecks, ...checksOf(node)], risks);
+  // The absence of faults says nothing about a VM without a check, or about a node that is not configured.
+  const lacksEvidence = health.state === "no fault" && (node.kind === "vm" || node.status !== "in-sync");
+  return lacksEvidence ? { ...health, state: "unchecked" } : health;
 }
 
 export function healthOfHost(name: string): ObjectHealth {

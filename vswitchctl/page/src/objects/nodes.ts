@@ -43,6 +43,8 @@ export function idOf({ topology, name }: { topology: string; name: string }): st
 /** Return the object that an entity such as "interfaces/web1:eth0" belongs to. */
 export function objectOf({ topology, entity }: { topology: string; entity: string }): ObjectRef | undefined {
   const [, section, name] = /^(\w+)\/(.+)/.exec(entity) ?? [];
+  const endpoint = section === "links" && name.split("--").find((end) => end.includes(":"));
+  if (endpoint) return objectOf({ topology, entity: `interfaces/${endpoint}` });
   const kind = ENTITY_KINDS[section];
   return kind && { kind, topology, name: kind === "node" ? name.split(":")[0] : name };
 }

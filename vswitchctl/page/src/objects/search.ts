@@ -5,6 +5,7 @@ import ipaddr from "ipaddr.js";
 import * as inventory from "../state/inventory";
 import type { ObjectKind, ObjectRef } from "../state/router";
 import { domainOf, idOf, kindTitle, nodes, unmanagedDomains } from "./nodes";
+import { uplinkVlansOf } from "./vlans";
 
 export interface SearchEntry {
   object: ObjectRef;
@@ -98,7 +99,7 @@ const entries = computed((): SearchEntry[] => {
       macs: nics.map((nic) => nic.mac),
     })),
     ...list(inventory.networks).map((network) =>
-      entry("network", network, [...network.subnets, `VLAN ${network.tag}`, network.description]),
+      entry("network", network, [...network.subnets, ...uplinkVlansOf(network).map((tag) => `VLAN ${tag}`), network.description]),
     ),
     ...list(inventory.routers).map((router) =>
       entry("router", router, [

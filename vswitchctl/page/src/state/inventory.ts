@@ -1,10 +1,10 @@
 /** The lists of objects that the views share. */
 
-import { api } from "../api/client";
+import { api, body } from "../api/client";
 import { Resource } from "./resource";
 import { isTenant } from "./session";
 
-const COUNTER_INTERVAL_MS = 4000;
+export const COUNTER_INTERVAL_MS = 4000;
 const HEALTH_INTERVAL_MS = 10_000;
 
 /** Send a request for a list that tenants may not read. A tenant gets an empty list. */
@@ -35,3 +35,13 @@ export const portRates = new Resource(
   (options) => unlessTenant(() => api.GET("/top", { ...options, params: { query: { by: "port" } } })),
   COUNTER_INTERVAL_MS,
 );
+
+/** The complete topologies, for the few settings that no list contains. */
+export const documents = new Resource(async (options) => {
+  const data = [];
+  for (const { name } of await body(api.GET("/topologies", options))) {
+    const detail = await body(api.GET("/topologies/{name}", { ...options, params: { path: { name } } }));
+    data.push(detail.document);
+  }
+  return { data };
+});

@@ -131,7 +131,7 @@ export function RulesCard({ topology, names }: { topology: string; names: string
   const rows = names.flatMap(
     (name) => rules.value?.filter((rule) => rule.topology === topology && rule.acl === name) ?? [],
   );
-  return <TableCard label="Rules" rows={rows} columns={RULE_COLUMNS} rowKey={ruleKey} />;
+  return <TableCard label="Rules" note="The counters cover all interfaces that use the ACL." rows={rows} columns={RULE_COLUMNS} rowKey={ruleKey} />;
 }
 
 export function AuditNotice({ members }: { members: Interface[] }) {

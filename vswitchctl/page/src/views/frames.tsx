@@ -18,11 +18,11 @@ import {
   type TableProps,
 } from "../components";
 import { TopologyActions } from "../editor";
-import { formatRate } from "../format";
 import type { ObjectHealth } from "../objects/health";
 import { idOf, kindTitle, type Rates } from "../objects/nodes";
 import { href, objectHref, route, type ObjectKind } from "../state/router";
 import { HealthCard } from "./problems";
+import { RateChart } from "./rate_chart";
 import "./views.css";
 
 /** Show one of several tables. The second part of the address selects the table. */
@@ -54,9 +54,9 @@ export function TabbedView({
 }
 
 /** Show a table in a card. A table without rows is omitted, unless it has a text for that case. */
-export function TableCard<Row>(props: TableProps<Row>) {
+export function TableCard<Row>({ note, ...props }: TableProps<Row> & { note?: string }) {
   return props.rows?.length || props.empty ? (
-    <Card title={props.label}>
+    <Card title={props.label} actions={note && <small class="soft">{note}</small>}>
       <Table {...props} />
     </Card>
   ) : null;
@@ -160,7 +160,6 @@ export function Detail({
                 ),
               ],
               ...facts,
-              ["Traffic", rates && `sends ${formatRate(rates.sent)}, receives ${formatRate(rates.received)}`],
               ["Topology", topology && <ObjectLink kind="topology" name={topology} />],
               [
                 "Declared in",
@@ -169,7 +168,7 @@ export function Detail({
             ]}
           />
         </Card>
-        {health && <HealthCard health={health} />}
+        {(health || rates) && <div class="stack">{health && <HealthCard health={health} />}{rates && <RateChart rates={rates} />}</div>}
       </div>
       {children}
     </View>

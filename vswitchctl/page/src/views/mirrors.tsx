@@ -1,10 +1,11 @@
 /** The mirrored interfaces and their sensors. */
 
-import { api, body, type Schemas } from "../api/client";
+import { computed } from "@preact/signals";
+import type { Schemas } from "../api/client";
 import { Table, type Column } from "../components";
 import { allChecks, summarize } from "../objects/health";
 import type { MapNode } from "../objects/nodes";
-import { Resource } from "../state/resource";
+import { documents } from "../state/inventory";
 import { InterfaceLink, stateColumn, topologyColumn } from "./columns";
 import { TableCard } from "./frames";
 
@@ -17,14 +18,7 @@ function listMirrors({ name: topology, nodes = {} }: Schemas["Topology"]): Mirro
     Object.entries(interfaces).flatMap(([name, { mirror }]) => (mirror ? { ...mirror, topology, name: `${node}:${name}` } : [])));
 }
 
-const mirrors = new Resource(async (options) => {
-  const data: MirrorRow[] = [];
-  for (const { name } of await body(api.GET("/topologies", options))) {
-    const { document } = await body(api.GET("/topologies/{name}", { ...options, params: { path: { name } } }));
-    data.push(...listMirrors(document));
-  }
-  return { data };
-});
+const mirrors = computed(() => documents.data.value?.flatMap(listMirrors));
 
 function mirrorChecks(topology: string) {
   return allChecks.value.filter((check) => check.kind === "mirror" && check.topology === topology);
@@ -48,11 +42,11 @@ const COLUMNS: Column<MirrorRow>[] = [
 ];
 
 export function MirrorTable() {
-  return <Table label="Mirrors" rows={mirrors.data.value} columns={COLUMNS} empty="No interface is mirrored." fill />;
+  return <Table label="Mirrors" rows={mirrors.value} columns={COLUMNS} empty="No interface is mirrored." fill />;
 }
 
 export function MirrorsCard({ node: { topology, interfaces } }: { node: MapNode }) {
   if (!mirrorChecks(topology).length) return null; // Read the large topology documents only if needed.
-  const rows = mirrors.data.value?.filter((row) => row.topology === topology && (interfaces.includes(row.name) || interfaces.includes(row.to)));
+  const rows = mirrors.value?.filter((row) => row.topology === topology && (interfaces.includes(row.name) || interfaces.includes(row.to)));
   return <TableCard label="Mirrors" rows={rows} columns={COLUMNS} />;
 }

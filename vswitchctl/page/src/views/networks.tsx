@@ -5,6 +5,7 @@ import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../compo
 import { formatNumber } from "../format";
 import { healthOfEntity } from "../objects/health";
 import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
+import { uplinkVlansOf } from "../objects/vlans";
 import { addresses, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
 import { AuditNotice, RulesCard } from "./acls";
 import {
@@ -37,7 +38,7 @@ export const NETWORK_COLUMNS: Column<Schemas["NetworkView"]>[] = [
   stateColumn("Health", (network) => healthOfEntity(network).state),
   tenantColumn,
   { title: "Subnets", value: (network) => network.subnets.join(", "), width: 2 },
-  { title: "Internal VLAN", value: (network) => network.tag, width: 1.1 },
+  { title: "Uplink VLAN", value: (network) => uplinkVlansOf(network).join(", "), width: 1.1 },
   linkColumn("Router", "router", (network) => network.routers),
   { title: "DHCP", value: (network) => (network.dhcp ? "on" : "off"), width: 0.7 },
   { title: "Interfaces", value: (network) => network.endpoints, numeric: true },
@@ -193,7 +194,8 @@ export const NetworkDetail = detailView(
       ["Subnets", network.subnets.join(", ")],
       ["Gateway", network.gateway.join(", ")],
       ["Router", objectLinks("router", topology, network.routers)],
-      ["Internal VLAN", network.tag],
+      ["Uplink VLAN", uplinkVlansOf(network).join(", ")],
+    ["Internal VLAN", network.tag],
       ["MTU", network.mtu],
       ["DHCP and DNS", network.dhcp ? `on, with the domain ${network.dhcp}` : "off"],
       ["ACLs in use", objectLinks("acl", topology, [...new Set(members.flatMap((member) => member.acls))])],
