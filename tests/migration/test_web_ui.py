@@ -85,7 +85,9 @@ def test_dead_tunnels_degrade_the_overlay(page: Page, hosts: GuestLab) -> None:
     hosts.ok("fail", "link", "hv3")
     try:
         expect(card(page, "Health")).to_contain_text(re.compile("^Healthdegraded.*hv3"))
-        expect(page.locator("#health.bad")).to_be_visible()
+        page.locator("#health").click()
+        expect(card(page, "Problems")).to_contain_text("hv3")
+        page.go_back()
     finally:
         hosts.ok("heal")
     expect(card(page, "Health")).to_contain_text("Healthok", timeout=RECOVERY_TIMEOUT_MS)

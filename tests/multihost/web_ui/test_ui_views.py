@@ -21,6 +21,7 @@ from tests.support.browser import (
     show,
 )
 from tests.support.lab.labs import Lab
+from tests.support.web_ui_map import item
 
 VIEWS = {
     "overview": "3 of 3 working",
@@ -143,6 +144,8 @@ def test_lab_ui_changes_to_a_host_that_runs(browser: Browser, site_link: str, si
             expect(page.locator("#live")).to_have_text("● live")
             show(page, "hosts")
             expect(rows(page, "Hosts").first).to_contain_text("hv1downstale")
+            show(page, "map/physical")
+            expect(item(page, "host/hv1")).to_have_class(re.compile(r"\bdown\b"))
 
             site.ok("fail", "host", "hv2")
             site.ok("fail", "daemon", "hv3")

@@ -152,11 +152,28 @@ def test_audit_mode_mirrors_and_failed_targets_are_shown(open_ui, api) -> None:
     document["acls"] = {"closed": [{"direction": "in", "action": "deny"}]}
     document["networks"]["span"] = {"tenant": "red"}
     document["nodes"]["red-3"]["interfaces"]["eth0"] = {"network": "span"}
-    document["nodes"]["red-1"]["interfaces"]["eth0"] |= {"acls": ["closed"], "audit": True, "mirror": {"to": "red-3:eth0"}}
+    document["nodes"]["red-1"]["interfaces"]["eth0"] |= {
+        "acls": ["closed"],
+        "audit": True,
+        "mirror": {"to": "red-3:eth0"},
+    }
     store(api, document)
     sensor_fault = fault("mirror", "interfaces/red-3:eth0", "its link is down")
     api.service.health_views = (sensor_fault.model_copy(update={"name": "red-3:eth0"}),)
-    target = NatView(topology=NAME, router="edge", entity="routers/edge", number=1, tenant="red", kind="forward", outside="wan", address="192.0.2.10", interface="red-1:eth0", check="/healthz", health="down", state="failed")
+    target = NatView(
+        topology=NAME,
+        router="edge",
+        entity="routers/edge",
+        number=1,
+        tenant="red",
+        kind="forward",
+        outside="wan",
+        address="192.0.2.10",
+        interface="red-1:eth0",
+        check="/healthz",
+        health="down",
+        state="failed",
+    )
     page = open_ui("vms")
     page.route("**/api/v1/nat", lambda route: route.fulfill(json=[target.model_dump()]))
     rows(page, "VMs").filter(has_text="audit").get_by_role("link", name="red-1").click()

@@ -6,6 +6,10 @@ const TIME_FORMAT = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", time
 /** Compare two names so that hv2 comes before hv10. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
+export function byName(a: { name: string }, b: { name: string }): number {
+  return compareNames(a.name, b.name);
+}
+
 export function formatNumber(value: number): string {
   return NUMBER_FORMAT.format(value);
 }

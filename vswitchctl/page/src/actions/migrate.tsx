@@ -4,7 +4,7 @@ import { ArrowRightLeft, DoorOpen } from "lucide-preact";
 import { api, type Schemas } from "../api/client";
 import { jsonLines, STREAM } from "../api/streams";
 import { Facts, Notice, StateBadge } from "../components";
-import { compareNames, count, formatBytes } from "../format";
+import { byName, count, formatBytes } from "../format";
 import { isEndpoint, nodes } from "../objects/nodes";
 import { hosts } from "../state/inventory";
 import { ActionForm } from "./form";
@@ -51,9 +51,7 @@ function readOptions(form: FormData) {
 
 function Destination({ source, isOptional }: { source: string; isOptional?: boolean }) {
   const endpoints = Map.groupBy(nodes.value.filter(isEndpoint), (node) => node.host);
-  const others = (hosts.data.value ?? [])
-    .filter(({ name }) => name !== source)
-    .sort((a, b) => compareNames(a.name, b.name));
+  const others = (hosts.data.value ?? []).filter(({ name }) => name !== source).sort(byName);
   return (
     <label class="field">
       Destination host

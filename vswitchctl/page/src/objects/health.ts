@@ -1,7 +1,7 @@
 /** Decides which health checks belong to an object, and sums them up in one word. */
 
 import { computed } from "@preact/signals";
-import { faults, healthState, rootFaults, worstHealth, type HealthCheck } from "../state/health";
+import { faults, healthState, problems, rootFaults, worstHealth, type HealthCheck } from "../state/health";
 import { healthChecks, hosts } from "../state/inventory";
 import { idOf, isEndpoint, neighborsOf, nodeIdOf, type MapNode } from "./nodes";
 
@@ -20,7 +20,24 @@ export const allChecks = computed(() => {
   const others = healthChecks.data.value?.filter(
     (check) => !worstHealth([check]) && !faultKeys.has(key(check)),
   );
-  return [...faults.value, ...(others ?? [])];
+  // Only the status reports some faults of a host, for example that its daemon has never connected.
+  const hostFaults = problems.value
+    .filter(
+      ({ kind, cause, hosts }) =>
+        kind === "host" && hosts.length === 1 && !faults.value.some((fault) => fault.cause === cause),
+    )
+    .map(({ hosts: [host], severity, ...problem }): HealthCheck => ({
+      ...problem,
+      kind: "host",
+      host,
+      name: host,
+      health: severity,
+      blocks: [],
+      explained_by: [],
+      networks: [],
+      ports: [],
+    }));
+  return [...faults.value, ...hostFaults, ...(others ?? [])];
 });
 
 const checksByNode = computed(() => Map.groupBy(allChecks.value, nodeIdOf));
@@ -60,7 +77,8 @@ function summarizeComposite(checks: HealthCheck[]): ObjectHealth {
 function mayAffect(fault: HealthCheck, node: MapNode): boolean {
   if (fault.topology !== node.topology) return false;
   if (["uplink", "bond", "vlan", "tunnel"].includes(fault.kind)) {
-    return !fault.networks.length || fault.networks.some((network) => node.networks.includes(network));
+    const networks = [...fault.networks, ...fault.blocks.map((block) => block.network)].filter(Boolean);
+    return !networks.length || networks.some((network) => node.networks.includes(network));
   }
   const services = node.attachments.flatMap(({ network, router }) => [
     `networks/${network}`,
@@ -89,7 +107,11 @@ export function healthOfNode(node: MapNode): ObjectHealth {
       (check.health === "down" || (node.kind === "bridge" && check.kind === "switch")),
   );
   // A bridge still forwards packets if one of its mirrors is down.
-  if (node.kind === "bridge" && !worstHealth(hostChecks) && checksOf(node).every(({ kind }) => kind === "mirror")) {
+  if (
+    node.kind === "bridge" &&
+    !worstHealth(hostChecks) &&
+    checksOf(node).every(({ kind }) => kind === "mirror")
+  ) {
     return summarizeComposite([...hostChecks, ...checksOf(node)]);
   }
   const risks = isEndpoint(node)

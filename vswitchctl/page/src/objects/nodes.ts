@@ -2,7 +2,7 @@
 
 import { computed } from "@preact/signals";
 import type { Schemas } from "../api/client";
-import { compareNames } from "../format";
+import { byName } from "../format";
 import { interfaces, networkMap, portRates, vms } from "../state/inventory";
 import type { ObjectRef } from "../state/router";
 
@@ -59,9 +59,7 @@ export function isEndpoint(node: MapNode): boolean {
   return ["vm", "namespace", "tun"].includes(node.kind);
 }
 
-export const nodes = computed(() =>
-  (networkMap.data.value?.nodes ?? []).toSorted((a, b) => compareNames(a.name, b.name)),
-);
+export const nodes = computed(() => (networkMap.data.value?.nodes ?? []).toSorted(byName));
 export const nodesById = computed(() => new Map(nodes.value.map((node) => [idOf(node), node])));
 
 /** The links of each node, with the ID of the node at the other end. */

@@ -99,7 +99,11 @@ const entries = computed((): SearchEntry[] => {
       macs: nics.map((nic) => nic.mac),
     })),
     ...list(inventory.networks).map((network) =>
-      entry("network", network, [...network.subnets, ...uplinkVlansOf(network).map((tag) => `VLAN ${tag}`), network.description]),
+      entry("network", network, [
+        ...network.subnets,
+        ...uplinkVlansOf(network).map((tag) => `VLAN ${tag}`),
+        network.description,
+      ]),
     ),
     ...list(inventory.routers).map((router) =>
       entry("router", router, [

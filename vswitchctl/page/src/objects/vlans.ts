@@ -8,7 +8,10 @@ type Nodes = Record<string, { trunk?: Record<string, number> }>;
 
 const tagsByNetwork = computed(() => {
   const tags = (documents.data.value ?? []).flatMap(({ name: topology, nodes = {} }) =>
-    Object.values(nodes as Nodes).flatMap(({ trunk }) => Object.entries(trunk ?? {})).map(([name, tag]) => ({ topology, name, tag })));
+    Object.values(nodes as Nodes)
+      .flatMap(({ trunk }) => Object.entries(trunk ?? {}))
+      .map(([name, tag]) => ({ topology, name, tag })),
+  );
   return Map.groupBy(tags, idOf);
 });
 

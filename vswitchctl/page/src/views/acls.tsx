@@ -4,7 +4,7 @@ import { computed } from "@preact/signals";
 import type { Schemas } from "../api/client";
 import { Notice, objectLinks, SourceLink, Table, type Column } from "../components";
 import { EditRuleButton } from "../editor";
-import { count, formatBytes } from "../format";
+import { compareNames, count, formatBytes } from "../format";
 import { idOf } from "../objects/nodes";
 import { aclRules, acls, groups, interfaces } from "../state/inventory";
 import {
@@ -107,7 +107,14 @@ const NO_ACL = "No topology declares an ACL.";
 
 const TABS = {
   Rules: () => (
-    <Table label="Rules" rows={rules.value} columns={RULE_COLUMNS} rowKey={ruleKey} empty={NO_ACL} fill />
+    <Table
+      label="Rules"
+      rows={rules.value?.toSorted((a, b) => compareNames(ruleKey(a), ruleKey(b)))}
+      columns={RULE_COLUMNS}
+      rowKey={ruleKey}
+      empty={NO_ACL}
+      fill
+    />
   ),
   ACLs: () => (
     <Table label="ACLs" rows={acls.data.value} columns={ACL_COLUMNS} rowKey={idOf} empty={NO_ACL} fill />
@@ -131,7 +138,15 @@ export function RulesCard({ topology, names }: { topology: string; names: string
   const rows = names.flatMap(
     (name) => rules.value?.filter((rule) => rule.topology === topology && rule.acl === name) ?? [],
   );
-  return <TableCard label="Rules" note="The counters cover all interfaces that use the ACL." rows={rows} columns={RULE_COLUMNS} rowKey={ruleKey} />;
+  return (
+    <TableCard
+      label="Rules"
+      note="The counters cover all interfaces that use the ACL."
+      rows={rows}
+      columns={RULE_COLUMNS}
+      rowKey={ruleKey}
+    />
+  );
 }
 
 export function AuditNotice({ members }: { members: Interface[] }) {

@@ -168,7 +168,12 @@ export function Detail({
             ]}
           />
         </Card>
-        {(health || rates) && <div class="stack">{health && <HealthCard health={health} />}{rates && <RateChart rates={rates} />}</div>}
+        {(health || rates) && (
+          <div class="stack">
+            {health && <HealthCard health={health} />}
+            {rates && <RateChart rates={rates} />}
+          </div>
+        )}
       </div>
       {children}
     </View>

@@ -4,7 +4,7 @@ import { computed } from "@preact/signals";
 import { EvacuateButton } from "../actions/migrate";
 import type { Schemas } from "../api/client";
 import { Notice, Table, type Column } from "../components";
-import { compareNames, formatNumber } from "../format";
+import { byName, formatNumber } from "../format";
 import { healthOfHost } from "../objects/health";
 import { idOf, isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { hosts } from "../state/inventory";
@@ -40,7 +40,7 @@ const TABS = {
   Hosts: () => (
     <Table
       label="Hosts"
-      rows={hosts.data.value?.toSorted((a, b) => compareNames(a.name, b.name))}
+      rows={hosts.data.value?.toSorted(byName)}
       columns={COLUMNS}
       rowKey={(host) => host.name}
       fill

@@ -2,7 +2,7 @@
 
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
-import { formatNumber } from "../format";
+import { byName, formatNumber } from "../format";
 import { healthOfEntity } from "../objects/health";
 import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
 import { uplinkVlansOf } from "../objects/vlans";
@@ -136,7 +136,7 @@ const TABS = {
   Networks: () => (
     <Table
       label="Networks"
-      rows={networks.data.value}
+      rows={networks.data.value?.toSorted(byName)}
       columns={NETWORK_COLUMNS}
       rowKey={idOf}
       empty="No topology declares a network."
@@ -195,7 +195,7 @@ export const NetworkDetail = detailView(
       ["Gateway", network.gateway.join(", ")],
       ["Router", objectLinks("router", topology, network.routers)],
       ["Uplink VLAN", uplinkVlansOf(network).join(", ")],
-    ["Internal VLAN", network.tag],
+      ["Internal VLAN", network.tag],
       ["MTU", network.mtu],
       ["DHCP and DNS", network.dhcp ? `on, with the domain ${network.dhcp}` : "off"],
       ["ACLs in use", objectLinks("acl", topology, [...new Set(members.flatMap((member) => member.acls))])],

@@ -93,7 +93,7 @@ function EndpointTables({ node }: { node: MapNode }) {
       <InterfacesCard rows={interfacesOf(node)} />
       {node.acls.length > 0 && <RulesCard topology={node.topology} names={node.acls} />}
       <MirrorsCard node={node} />
-<TableCard label="NAT" rows={natRows} columns={NAT_COLUMNS} />
+      <TableCard label="NAT" rows={natRows} columns={NAT_COLUMNS} />
       <TableCard label="NICs in libvirt" rows={domainOf(node)?.nics} columns={NIC_COLUMNS} />
       <TableCard
         label="Migrations"

@@ -106,7 +106,9 @@ function describeChecks(checks: HealthCheck[]): ProblemItem[] {
   return [...groups.values()].map((group) => {
     const [check] = group;
     if (check.health !== "ok") return { ...check, severity: check.health };
-    const names = [...new Set(group.map(({ name }) => name))].filter((name) => name && name !== checkTitle(check.kind));
+    const names = [...new Set(group.map(({ name }) => name))].filter(
+      (name) => name && name !== checkTitle(check.kind),
+    );
     const details = names.length > MAX_INITIAL_ITEMS ? `${names.length} are working` : names.join(", ");
     return { severity: "ok", reason: [checkTitle(check.kind), details].filter(Boolean).join(": ") };
   });

@@ -2,6 +2,7 @@
 
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column } from "../components";
+import { byName } from "../format";
 import { healthOfEntity } from "../objects/health";
 import { idOf } from "../objects/nodes";
 import { natRules, routers, routes } from "../state/inventory";
@@ -76,7 +77,7 @@ const TABS = {
   Routers: () => (
     <Table
       label="Routers"
-      rows={routers.data.value}
+      rows={routers.data.value?.toSorted(byName)}
       columns={ROUTER_COLUMNS}
       rowKey={idOf}
       empty="No topology declares a router."
