@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -13,6 +14,7 @@ from tests.support.isolation.model import Example, Mirror, Network, Rule, Statio
 from tests.support.isolation.monitoring import generate_monitored, passed_by_audit
 from tests.support.isolation.oracle import Arrival, Place, Probe, find_violation, may_see_health_check
 from tests.support.isolation.packets import Packet
+from vswitchctl.topology import load_text
 
 ALWAYS = {
     "sflow",
@@ -75,6 +77,8 @@ def test_the_seeds_cover_each_feature(
     used_seeds: list[int], hosts: list[str], has_zones: bool, required: set[str]
 ) -> None:
     examples = [generate_monitored(seed, hosts, has_zones=has_zones) for seed in used_seeds]
+    for example in examples:
+        load_text(json.dumps(example.document), "json").require()
     assert (ALWAYS | required).difference(*map(features, examples)) == set()
 
 

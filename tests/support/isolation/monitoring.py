@@ -69,6 +69,9 @@ class _MonitoredGenerator(Generator):
 
     def add_mirror(self, source: Station, sensor: Station) -> None:
         source.mirror = Mirror(sensor, self.random.choice(("in", "out", "both")))
+        if all(member.host != sensor.host for member in self.example.members(source.network)):
+            # The network needs no tunnel and could keep an MTU of 1500, but its copies must fit into one.
+            self.document["networks"][source.network.name]["mtu"] = 1400
         self.interface_of(source)["mirror"] = {
             "to": interface_name(sensor),
             "direction": source.mirror.direction,
