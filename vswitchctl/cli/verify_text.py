@@ -241,12 +241,18 @@ def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
     for result in found:
         if not (many and result.status == "holds"):
             yield isolation_line(result)
+        if result.mirrors and result.status != "declared":
+            yield _mirror_line(result)
     if many:
         pairs = sum(result.pairs for result in isolated)
         yield (
             f"tenant isolation is proven for {len(isolated)} pairs of tenants; {pairs} pairs of "
             "endpoints were tested"
         )
+
+
+def _mirror_line(result: IsolationView) -> str:
+    return f"tenant {result.other} can read traffic of tenant {result.tenant}: {'; '.join(result.mirrors)}"
 
 
 def isolation_line(one: IsolationView) -> str:
@@ -262,7 +268,7 @@ def isolation_line(one: IsolationView) -> str:
         routers = ", ".join(one.routers) + (f" ({one.line})" if one.line else "")
         noun = "router" if len(one.routers) == 1 else "routers"
         routed = f"tenants {one.tenant} and {one.other} are connected by {noun} {routers}"
-        mirrored = f"tenant {one.other} can read traffic of tenant {one.tenant}: {'; '.join(one.mirrors)}"
+        mirrored = _mirror_line(one)
         return "; ".join(text for text, causes in ((routed, one.routers), (mirrored, one.mirrors)) if causes)
     if one.status == "unproven" and one.exposed:
         return (

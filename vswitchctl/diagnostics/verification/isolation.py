@@ -128,6 +128,7 @@ class Isolation:
         counterexample = self._false.get((tenant, other_tenant))
         has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
         followed, unfollowed = self._followed.get(tenant, 0), self._lost.get(tenant, 0)
+        is_proven = (followed or not has_endpoints) and not unfollowed and not exposed
         return IsolationView(
             tenant=tenant,
             other=other_tenant,
@@ -135,9 +136,10 @@ class Isolation:
                 "false"
                 if counterexample
                 else "declared"
-                if routers or mirrors
+                # A mirror permits only copies, so the isolation of all other traffic still needs proof.
+                if routers or (mirrors and is_proven)
                 else "holds"
-                if (followed or not has_endpoints) and not unfollowed and not exposed
+                if is_proven
                 else "unproven"
             ),
             routers=tuple(routers),
