@@ -188,7 +188,7 @@ class Audit:
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each audited port, so that only changed ports are compiled again."""
-        audited = [port for port in switch.ports if port.acl is not None and port.acl.audit]
+        audited = [port for port in switch.ports if port.acl and port.interface and port.interface.audit]
         if audited:
             yield Part("shared", (switch.owner,), _shared_flows)
             yield Parts(audited, _port_part)

@@ -25,7 +25,6 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.acl.views import AclCounterService
-from vswitchctl.features.audit.recorder import Recorder
 from vswitchctl.features.audit.service import AuditService
 from vswitchctl.features.capture.service import CaptureService
 from vswitchctl.features.conntrack.transfer import ConnectionSender
@@ -106,8 +105,7 @@ class Host:
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)
-        recorder = Recorder(local_store.read, loop, appctl, settings().state_dir)
-        self.audit = AuditService(recorder, store, local_store, peers)
+        self.audit = AuditService(store, local_store, loop, appctl, peers, settings().state_dir)
         self.qos_counters = QosCounterService(self.flows, loop)
 
         def is_active_gateway(topology: str, network: str) -> bool:

@@ -217,7 +217,6 @@ class PortAcl(NamedTuple):
     zone: int
     set: int
     coverage: Coverage
-    audit: bool = False
 
 
 class Limit(NamedTuple):

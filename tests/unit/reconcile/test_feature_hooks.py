@@ -6,6 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from vswitchctl.feature import FEATURES_PACKAGE
+from vswitchctl.features.audit.service import AuditService
 from vswitchctl.features.recovery.service import Recovery
 from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
 from vswitchctl.reconcile.feature_hooks import RuntimeContext, create_feature_workers
@@ -34,6 +35,9 @@ def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_pat
     # The recovery workers share their observations with the API, so the API's service creates them.
     recovery = Recovery(Settings(state_dir=tmp_path), context.store, context.loop, context.peers)
     created += map(type, recovery.create_workers(context))
+    # The same applies to the worker that keeps the audit records.
+    audit = AuditService(context.store, context.store, context.loop, None, None, tmp_path)
+    created.append(type(audit.recorder))
     assert set(created) >= feature_subclasses(Worker) > set()
     assert created.count(Announcer) == len(feature_subclasses(AnnouncementSource)) > 0
     assert subscribers

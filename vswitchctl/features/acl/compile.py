@@ -42,8 +42,7 @@ def _interface_acls(
     for end, endpoint in endpoints.items():
         if names := endpoint.interface.acls:
             if end in zones:
-                number, audit = numbers[names], endpoint.interface.audit
-                acls[end] = PortAcl(endpoint.owner, zones[end], number, coverage[number], audit)
+                acls[end] = PortAcl(endpoint.owner, zones[end], numbers[names], coverage[numbers[names]])
             else:
                 without_zone.add(end)
     return acls, without_zone
@@ -66,7 +65,11 @@ def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbe
 def _used_numbers(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[tuple[int, bool]]]:
     """Return the ACL sets of each bridge's ports, as pairs of the set's ID and the port's audit mode."""
     return {
-        bridge: {(port.acl.set, port.acl.audit) for port in ports if port.acl is not None}
+        bridge: {
+            (port.acl.set, port.interface is not None and port.interface.audit)
+            for port in ports
+            if port.acl is not None
+        }
         for bridge, ports in bridges.items()
     }
 

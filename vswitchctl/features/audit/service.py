@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.entry import find_endpoint
+from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Conflict, Forbidden, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.features.audit.recorder import Recorder
 from vswitchctl.features.audit.suggestions import suggest_rules
@@ -20,6 +22,7 @@ from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, AuditRecordView, ClearedAuditView
+from vswitchctl.reconcile.handle import LoopHandle
 
 ROUTE: Final = "/api/v1/acl-audits"
 
@@ -27,8 +30,16 @@ ROUTE: Final = "/api/v1/acl-audits"
 class AuditService:
     """The audit records of the cluster. Any thread may use the service."""
 
-    def __init__(self, recorder: Recorder, store: Database, local_store: Database, peers: Peers) -> None:
-        self.recorder = recorder
+    def __init__(
+        self,
+        store: Database,
+        local_store: Database,
+        loop: LoopHandle,
+        appctl: Unixctl,
+        peers: Peers,
+        state_dir: Path,
+    ) -> None:
+        self.recorder = Recorder(local_store.read, loop, appctl, state_dir)
         self._store = store
         self._local_store = local_store
         self._peers = peers

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import Future
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -11,12 +12,12 @@ import yaml
 from tests.support.scenarios.audit import DENY_ALL, tiers
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.features.audit.service import AuditService
-from vswitchctl.model.views.audit import AuditRecordView
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.load import load_text
 
 
 @pytest.fixture
-def service() -> AuditService:
+def service(tmp_path: Path) -> AuditService:
     stored = SimpleNamespace(
         topology=load_text(yaml.safe_dump(tiers(db=DENY_ALL))).require(), hosts={"hv1", "hv2"}
     )
@@ -27,8 +28,7 @@ def service() -> AuditService:
         registered=lambda: dict.fromkeys(stored.hosts),
         ask_all=lambda _, hosts: dict.fromkeys(hosts, reply),
     )
-    recorder = SimpleNamespace(read=lambda topology, end: AuditRecordView(topology=topology, interface=end))
-    return AuditService(recorder, store, store, peers)
+    return AuditService(store, store, SimpleNamespace(snapshot=Snapshot), None, peers, tmp_path)
 
 
 def test_a_silent_host_is_reported(service: AuditService) -> None:
