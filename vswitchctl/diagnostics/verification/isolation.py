@@ -117,7 +117,7 @@ class Isolation:
         return f"{source.summary} ({line})" if line else source.summary
 
     def _view(
-        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[MirrorSource]
+        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[MirrorSource] = ()
     ) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
