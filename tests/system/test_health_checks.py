@@ -92,6 +92,7 @@ def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) ->
     trace = shared.json(*TRACE)
     assert (trace["delivered"], trace["to"]) == (True, "web3:eth0")
     assert any("the health check fails for 10.1.0.11" in stage["text"] for stage in trace["forth"]["stages"])
+    assert shared.json("trace", "spy", ADDRESS, "--tcp", "80")["to"] in ("web2:eth0", "web3:eth0")
     verified = shared.json("verify", "balanced", code=1)
     assert [blocked["pairs"] for blocked in verified["blocked"]] == [[["outside", "web1:eth0"]]]
     assert not verified["differences"]
