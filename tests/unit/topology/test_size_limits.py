@@ -24,6 +24,7 @@ from tests.support.samples.costly_files import (
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.health_checks.checks import MAX_CHECKED_TARGETS
 from vswitchctl.features.nat.flow_budget import MAX_FORWARD_FLOWS
 from vswitchctl.features.port_security.flow_budget import MAX_ALLOWED_PAIRS
 from vswitchctl.features.routing.flow_budget import MAX_ROUTE_COPIES
@@ -252,6 +253,7 @@ def test_the_manual_lists_each_limit() -> None:
     listed = [line.split(" | ")[1] for line in section.splitlines() if line.startswith("| ")][2:]
     numbers = (
         expansion.MAX_REPEATED_VALUES,
+        MAX_CHECKED_TARGETS,
         MAX_FORWARD_FLOWS,
         MAX_ROUTE_COPIES,
         flow_limits.MAX_NETWORK_COPIES,
