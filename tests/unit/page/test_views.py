@@ -223,6 +223,8 @@ def test_events_of_all_hosts_continue_after_a_lost_connection(open_ui) -> None:
     page.context.set_offline(False)
     expect(rows(page, "Events")).to_have_text([re.compile(host) for host in ("hv3", "hv2", "hv1")])
     expect(page.locator("#live")).to_have_text("● live")
+    rows(page, "Events").first.press("Enter")
+    expect(page.get_by_role("dialog")).to_contain_text("Hosthv3")
 
 
 def test_an_evacuation_whose_stream_breaks_is_not_reported_as_done(open_ui) -> None:

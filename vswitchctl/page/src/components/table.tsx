@@ -150,7 +150,9 @@ function VisibleRows<Row>({
 
   function activate(event: Event, row: Row) {
     const control = (event.target as Element).closest("a, button, input, select, dialog, tr");
-    if (control === event.currentTarget) onRowClick?.(row);
+    if (control !== event.currentTarget || !onRowClick) return;
+    event.preventDefault(); // Otherwise Enter would also press the first button of a dialog that opens now.
+    onRowClick(row);
   }
 
   return (
