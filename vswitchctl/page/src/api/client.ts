@@ -39,6 +39,12 @@ export function storeToken(secret: string): void {
   token.value = secret;
 }
 
+/** Forget the token and reload. The browser asks first if the reload would lose edits or abort an action. */
+export function logOut(): void {
+  sessionStorage.removeItem(TOKEN_ITEM);
+  location.reload();
+}
+
 async function send(request: Request): Promise<Response> {
   const secret = token.peek();
   if (!secret) throw new ApiError(401, "you are not logged in");

@@ -69,8 +69,8 @@ export function summarize(checks: HealthCheck[], risks: HealthCheck[] = []): Obj
 }
 
 /** Summarize an object that still works in part if one of its components is down. */
-function summarizeComposite(checks: HealthCheck[]): ObjectHealth {
-  const health = summarize(checks);
+function summarizeComposite(checks: HealthCheck[], risks: HealthCheck[] = []): ObjectHealth {
+  const health = summarize(checks, risks);
   return health.state === "down" ? { ...health, state: "degraded" } : health;
 }
 
@@ -146,5 +146,15 @@ export function healthOfEntity({ topology, entity }: { topology: string; entity:
       fault.networks.some((network) => entity === `networks/${network}`),
   );
   const health = summarizeComposite(checksByEntity.value.get(`${topology}/${entity}`) ?? []);
+  if (!health.checks.length && healthChecks.missingHosts.value) return { ...health, state: "unknown", risks };
   return risks.length && !worstHealth(health.checks) ? summarize(health.checks, risks) : { ...health, risks };
+}
+
+/** Return the combined health of several nodes, such as the members of a tenant. */
+export function healthOfNodes(members: MapNode[]): ObjectHealth {
+  const parts = members.map(healthOfNode);
+  return summarizeComposite(
+    parts.flatMap((part) => part.checks),
+    parts.flatMap((part) => part.risks),
+  );
 }

@@ -2,7 +2,7 @@
 
 import { LogOut, Menu, Moon, Search, Sun } from "lucide-preact";
 import { useEffect, useRef } from "preact/hooks";
-import { storeToken } from "../api/client";
+import { logOut } from "../api/client";
 import { streamError } from "../state/events";
 import { networkMap } from "../state/inventory";
 import { REFRESH_INTERVAL_MS } from "../state/resource";
@@ -60,11 +60,6 @@ function describeConnection(): [tone: string, text: string] {
       `○ last updated at ${new Date(networkMap.readTime).toLocaleTimeString("en-GB")}: ${error}`,
     ];
   return ["ok", isTenant.value ? `● updated every ${REFRESH_INTERVAL_MS / 1000} seconds` : "● live"];
-}
-
-function logOut() {
-  storeToken("");
-  location.reload();
 }
 
 export function Header() {

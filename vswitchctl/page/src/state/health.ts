@@ -186,7 +186,9 @@ async function readStatusIfDue(): Promise<void> {
 export async function watchHealth(): Promise<never> {
   for (;;) {
     const start = performance.now();
-    if (!document.hidden) {
+    if (document.hidden) {
+      healthState.value = "pending"; // The last result will be outdated when the user returns.
+    } else {
       await readFaults();
       void readStatusIfDue();
     }

@@ -43,7 +43,8 @@ export const summary = computed((): { tone: Tone; text: string } => {
   const warningCount = doctorFindings.value.filter((finding) => finding.level === "warning").length;
   const texts = warningCount ? [...troubles, count(warningCount, "warning")] : troubles;
   if (texts.length) return { tone: troubles.length ? "bad" : "warn", text: texts.join(" · ") };
-  if (isStatusPending.value) return { tone: "neutral", text: "Checking the health …" };
+  if (isStatusPending.value || healthState.value === "pending")
+    return { tone: "neutral", text: "Checking the health …" };
   if (healthState.value === "unsupported") {
     return {
       tone: "neutral",

@@ -3,8 +3,8 @@
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
 import { byName, formatNumber } from "../format";
-import { healthOfEntity } from "../objects/health";
-import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
+import { healthOfEntity, healthOfNodes } from "../objects/health";
+import { idOf, nodeIdOf, nodes, nodesById, ratesOfInterfaces } from "../objects/nodes";
 import { uplinkVlansOf } from "../objects/vlans";
 import { addresses, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
 import { AuditNotice, RulesCard } from "./acls";
@@ -236,6 +236,7 @@ export const PortGroupDetail = detailView(
     return (
       <Detail
         kind="portgroup"
+        health={healthOfNodes(members.flatMap((member) => nodesById.value.get(nodeIdOf(member)) ?? []))}
         object={group}
         rates={ratesOfInterfaces(members)}
         notices={<AuditNotice members={members} />}

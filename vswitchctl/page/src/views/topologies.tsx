@@ -3,6 +3,7 @@
 import { VerifyButton } from "../actions/verify";
 import type { Schemas } from "../api/client";
 import { objectLinks, type Column } from "../components";
+import { healthOfNodes } from "../objects/health";
 import { isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { networks, tenants, topologies } from "../state/inventory";
 import { descriptionColumn, nameColumn, syncColumn } from "./columns";
@@ -33,6 +34,7 @@ export const TopologyDetail = detailView(
     return (
       <Detail
         kind="topology"
+        health={healthOfNodes(nodes.value.filter(isInside))}
         object={object}
         actions={<VerifyButton topology={object.name} />}
         facts={[
@@ -57,6 +59,7 @@ export const TenantDetail = detailView(
     return (
       <Detail
         kind="tenant"
+        health={healthOfNodes(endpoints)}
         object={object}
         rates={ratesOf(endpoints)}
         actions={<VerifyButton topology={object.topology} />}
