@@ -1,4 +1,4 @@
-"""Warn in a plan that ACLs are not enforced, or that their enforcement begins."""
+"""Warn in a plan that ACLs are not enforced, that their enforcement begins, or that a record is lost."""
 
 from __future__ import annotations
 
@@ -25,7 +25,17 @@ def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterato
     audited = _audited_names(topology)
     if audited:
         yield f"the ACLs of {list_some(sorted(audited))} are in audit mode, and do not block any traffic"
-    if stored is not None and (ended := _audited_names(stored.declared) - audited):
+    if stored is None:
+        return
+    audited_before = _audited_names(stored.declared)
+    removed_hosts = stored.hosts - set(topology.hosts or [stored.home])
+    if removed_hosts and (continued := audited & audited_before):
+        yield (
+            f"the audit records of {list_some(sorted(continued))} lose the traffic that was recorded on "
+            f"{list_some(sorted(removed_hosts))}, which the file no longer lists. Save the output of "
+            "'vswitchctl acl suggest' before you apply the file"
+        )
+    if ended := audited_before - audited:
         yield (
             f"audit mode ends for {list_some(sorted(ended))}. The record is deleted, and open connections "
             "that the ACLs deny are blocked"

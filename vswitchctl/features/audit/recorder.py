@@ -6,7 +6,7 @@ import logging
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -15,6 +15,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, Unreachable, VswitchctlError
 from vswitchctl.features.audit.audited import audited_interfaces
 from vswitchctl.features.audit.records import Record, RecordFiles, record_cookie
+from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.flow import CountedFlow, cookie
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.audit import AuditRecordView
@@ -42,11 +43,9 @@ def _auditing_bridges(last_pass: Pass) -> set[str]:
 class Recorder(Worker, Watcher):
     """A thread-safe worker that maintains this host's audit records. It sleeps if there are none."""
 
-    def __init__(
-        self, read_intent: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl, state_dir: Path
-    ) -> None:
+    def __init__(self, store: Database, loop: LoopHandle, appctl: Unixctl, state_dir: Path) -> None:
         super().__init__("audit records", self._collect_regularly)
-        self._read_intent = read_intent
+        self._store = store
         self._loop = loop
         self._appctl = appctl
         self._files = RecordFiles(state_dir)
@@ -118,10 +117,11 @@ class Recorder(Worker, Watcher):
         self._bridges |= auditing
         if not self._records and not self._bridges:
             return
-        intent = self._read_intent()
+        # A change can be applied or rolled back at any time, so check before and after reading the intent.
+        earlier, intent, later = self._store.unconfirmed(), self._store.read(), self._store.unconfirmed()
         if topology in intent and topology not in last_pass.outcomes:
             raise Unreachable(f"the daemon has not applied topology '{topology}' yet", "try again later")
-        self._forget_ended_audits(intent)
+        self._forget_ended_audits(intent, {change.topology for change in (*earlier, *later)})
         audited = {
             record_cookie(name, end): (name, end, isinstance(stored.topology.interface(end), JoinedInterface))
             for name, stored in intent.items()
@@ -138,8 +138,11 @@ class Recorder(Worker, Watcher):
             self._files.store(mark, self._records.get(mark))
             self._unsaved.discard(mark)
 
-    def _forget_ended_audits(self, intent: Intent) -> None:
+    def _forget_ended_audits(self, intent: Intent, unconfirmed_topologies: Collection[str]) -> None:
+        """Delete the records of ended audits, unless an automatic rollback may resume the audit."""
         for mark, record in tuple(self._records.items()):
+            if record.topology in unconfirmed_topologies:
+                continue
             stored = intent.get(record.topology)
             interface = None if stored is None else stored.topology.interface(record.interface)
             last_read = max((reading.time for reading in record.readings.values()), default=0.0)

@@ -39,7 +39,7 @@ class AuditService:
         peers: Peers,
         state_dir: Path,
     ) -> None:
-        self.recorder = Recorder(local_store.read, loop, appctl, state_dir)
+        self.recorder = Recorder(local_store, loop, appctl, state_dir)
         self._store = store
         self._local_store = local_store
         self._peers = peers
@@ -48,6 +48,8 @@ class AuditService:
         """Return the sum of the hosts' records, with the suggested rules."""
         stored, end = self._find_audited(endpoint)
         records, missing_hosts = self._read_hosts(stored, end)
+        for host in sorted(stored.hosts - records.keys()):
+            missing_hosts.setdefault(host, "the host is not registered in the cluster")
         total = AuditRecordView(
             topology=stored.topology.name,
             interface=end,
@@ -90,7 +92,7 @@ class AuditService:
         return stored, end
 
     def _read_hosts(self, stored: Stored, end: str) -> tuple[dict[str, AuditRecordView], dict[str, str]]:
-        """Return the record of each host of the topology, and the reason for each record that is missing."""
+        """Return the records of the topology's registered hosts, and the reason for each missing record."""
         name, own_host = stored.topology.name, self._peers.host
         request = PeerRequest(f"{ROUTE}:local", (("topology", name), ("interface", end)))
         replies = self._peers.ask_all(request, (stored.hosts - {own_host}) & self._peers.registered().keys())
