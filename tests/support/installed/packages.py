@@ -16,7 +16,7 @@ SOURCES = (
 )
 """The files and directories from which scripts/package builds the package."""
 
-GENERATED_DIRECTORIES = {"__pycache__", "vendor"}
+GENERATED_DIRECTORIES = {"__pycache__", "static"}
 """The build itself writes into these directories of the source tree."""
 
 

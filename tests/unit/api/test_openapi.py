@@ -15,6 +15,7 @@ from vswitchctl.api.openapi import TAGS
 
 OPERATIONS = {
     "get_map": "GET /map",
+    "get_caller": "GET /caller",
     "read_topology_text": "POST /topologies:read",
     "get_topology_text": "GET /topologies/{topology}:text",
     "get_topology_file": "GET /topologies/{topology}:file",

@@ -136,7 +136,7 @@ def test_the_pages_that_messages_and_comments_name_exist() -> None:
     named = {
         (str(path.relative_to(ROOT)), page)
         for path in files
-        if {"__pycache__", "vendor", "node_modules"}.isdisjoint(path.parts)
+        if {"__pycache__", "static", "node_modules"}.isdisjoint(path.parts)
         for page in re.findall(r"\bdocs/[a-z/-]+\.md", path.read_text())
     }
     assert len(named) > 10
