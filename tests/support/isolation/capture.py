@@ -21,8 +21,8 @@ _FILE_HEADER_SIZE, _RECORD_HEADER = 24, struct.Struct("8xI4x")
 
 @contextmanager
 def capturing(world: World, station: Station) -> Iterator[list[bytes]]:
-    """Yield a list that receives the captured frames. If possible, another host starts the capture."""
-    host = min(world.hosts.values(), key=lambda host: host.name == station.host)
+    """Yield a list that receives the captured frames. The database member starts the capture."""
+    host = next(iter(world.hosts.values()))
     frames: list[bytes] = []
     with (
         ThreadPoolExecutor(1) as thread,

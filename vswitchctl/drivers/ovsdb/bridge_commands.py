@@ -63,7 +63,7 @@ class SetBridgeCommand(ChangeCommand):
         if carries_tunnels(spec.owner):
             row.other_config = {**row.other_config, "hwaddr": spec.hwaddr}
         # This call is last, so that a foreign sFlow row does not prevent the repair of other settings.
-        write_sflow(rows, row, spec)
+        write_sflow(rows.insert, row, spec)
 
 
 def _set_listener(rows: RowIndex, bridge: Any, target: str) -> None:

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.port_qos import optional_value, row_owner
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec
 from vswitchctl.model.state.sflow import SflowSpec, SourceAddresses
-
-if TYPE_CHECKING:
-    from vswitchctl.drivers.ovsdb.commands import RowIndex
 
 SOURCES_KEY: Final = "vswitchctl-sources"
 """The key in `external_ids` that records the host's source address for each collector."""
@@ -40,7 +38,7 @@ def parse_sflow(bridge: Any) -> SflowSpec | None:
     return SflowSpec(tuple(sorted(row.targets)), *numbers)
 
 
-def write_sflow(rows: RowIndex, bridge: Any, spec: OvsBridgeSpec) -> None:
+def write_sflow(insert_row: Callable[..., Any], bridge: Any, spec: OvsBridgeSpec) -> None:
     """Create, replace or remove the sFlow row of a bridge. Raise Conflict if a foreign row prevents that.
 
     The database deletes the old row as soon as no bridge refers to it.
@@ -54,7 +52,7 @@ def write_sflow(rows: RowIndex, bridge: Any, spec: OvsBridgeSpec) -> None:
         bridge.sflow = []
         return
     columns = {**spec.sflow._asdict(), "targets": list(spec.sflow.targets)}
-    bridge.sflow = [rows.insert("sFlow", external_ids={OWNER_KEY: spec.owner.text}, **columns)]
+    bridge.sflow = [insert_row("sFlow", external_ids={OWNER_KEY: spec.owner.text}, **columns)]
 
 
 class SetSflowSourcesCommand(Command):
