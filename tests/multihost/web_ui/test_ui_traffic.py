@@ -18,7 +18,6 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.web_ui_site import SITE
 from tests.support.web_ui_map import drawn, show_path
 from vswitchctl.lab.lab import API_SOCKET
-from vswitchctl.time_scale import scaled
 
 CONNECT = """
 import socket, time
@@ -149,8 +148,9 @@ def test_a_path_from_the_outside_finds_the_host_that_translates(page: Page, site
     document["routers"]["edge"] |= {"outside": "wan", "nat": "192.0.2.10", "forwards": forwards}
 
     def is_translated() -> bool:
-        page.get_by_role("button", name="Trace", exact=True).click()
-        page.wait_for_timeout(scaled(2) * 1000)  # Another click would cancel the trace.
+        with page.expect_request("**/trace"):
+            page.get_by_role("button", name="Trace", exact=True).click()
+        expect(page.locator(".path-verdict")).to_have_attribute("aria-busy", "false")
         return page.locator(".stage[data-kind=nat]").count() > 0
 
     with rest(site.machine("hv1").path(API_SOCKET)) as http:
@@ -160,6 +160,7 @@ def test_a_path_from_the_outside_finds_the_host_that_translates(page: Page, site
             show_path(page, "203.0.113.9", "192.0.2.10", protocol="tcp", port=2200)
             until(is_translated, "a host has become the active gateway host")
             expect(page.locator(".stage[data-kind=nat]")).to_contain_text("10.2.0.13:22")
+            expect(page.locator(".verdict")).to_have_text(re.compile("^blocked by the ACLs of db-3"))
             save_screenshot(page, "nat-path")
         finally:
             show(page, "map")

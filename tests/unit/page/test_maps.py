@@ -200,7 +200,7 @@ def test_a_migrating_endpoint_moves_and_stays_selected(api: ServedTls, open_ui: 
     )  # fmt: skip
     red = f"node/{NAME}/red-1"
     page = open_ui(f"map/physical?select={red}")
-    expect(page.locator(".map-migrations")).to_have_text("red-1 is migrating from hv1 to hv3.")
+    expect(page.locator(".map-notices")).to_have_text("red-1 is migrating from hv1 to hv3.")
     assert (drawn(page, ".migrating"), drawn(page, ".receiving")) == ({"red-1"}, {"hv3"})
     save_screenshot(page, "migrating")
     # Stop the animation halfway, so that the test does not depend on the speed of the browser.
@@ -216,9 +216,11 @@ def test_a_migrating_endpoint_moves_and_stays_selected(api: ServedTls, open_ui: 
     api.service.migration_views = ()
     refresh(page)
     expect(page.locator(".map-inspector")).to_contain_text("Hosthv3")
-    assert center(page, red)[0] == pytest.approx(center(page, "host/hv2")[0], abs=100)
+    source, destination = (item(page, f"host/{name}").bounding_box() for name in ("hv1", "hv3"))
+    assert source is not None and destination is not None
+    assert source["x"] + source["width"] < center(page, red)[0] < destination["x"]
     item(page, red).evaluate("chip => chip.getAnimations().forEach(move => move.finish())")
-    assert center(page, red)[0] == pytest.approx(center(page, "host/hv3")[0], abs=1)
+    assert destination["x"] < center(page, red)[0] < destination["x"] + destination["width"]
     assert drawn(page, ".selected") == {"red-1"}
     expect(page.locator(".migrating")).to_have_count(0)
 

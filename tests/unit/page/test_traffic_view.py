@@ -47,7 +47,9 @@ def test_only_the_destination_can_take_back_its_verdict(open_ui: Callable[..., P
     expect(rows(page, "Traffic")).to_have_text([re.compile("blocked.*hv2.*now")])
     reports.pop()
     expect(rows(page, "Traffic")).to_have_text([re.compile(r"blocked.*hv2.*\d\d:\d\d$")])
-    reports.append(report("hv2", verdict="allowed"))
+    expect(rows(page, "Traffic")).to_contain_text("outdated")
+    reports.append(report("hv2", verdict="allowed", generation=1, line="web.yaml:7"))
+    expect(rows(page, "Traffic").get_by_role("link")).to_have_text("web.yaml:7")
     expect(rows(page, "Traffic")).to_have_text([re.compile("allowed.*hv2.*now")])
 
 

@@ -46,7 +46,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.trace import Stage, TraceRequest, TraceView, Way
-from vswitchctl.pipeline.tables import FLOOD, ROUTE
+from vswitchctl.pipeline.tables import ACL_TO, FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -244,6 +244,8 @@ def _trace_direction(
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
+    if (walk.translations or not source.network) and any(step.table == ACL_TO.id for step in walk.steps):
+        goal = goal._replace(apart="")  # NAT or a trunk has led the packet into the destination's network.
     losses = Losses(hosts, source, walk, packet.size, packet.ip_version)
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:

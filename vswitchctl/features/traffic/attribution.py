@@ -70,7 +70,7 @@ class Attribution:
             decision |= {"interface": end, "direction": "in" if inbound else "out"}
             decision |= self._find_rule(connection, peer_address, inbound)
         return ObservedTraffic(
-            topology=connection.topology, tenant=connection.tenant,
+            topology=connection.topology, generation=self._stored.generation, tenant=connection.tenant,
             source=peer if inbound else end, source_address=original.source,
             to=end if inbound else peer, to_address=original.destination,
             protocol=connection.protocol, port=original.destination_port, **decision,
@@ -113,7 +113,8 @@ class Attribution:
         to = drop.interface if direction == "in" else self._find_peer(source, to_address)
         node = self._topology.nodes.get((source or to).partition(":")[0])
         return ObservedTraffic(
-            topology=drop.topology, tenant=getattr(node, "tenant", drop.tenant),
+            topology=drop.topology, generation=self._stored.generation,
+            tenant=getattr(node, "tenant", drop.tenant),
             source=source or self._find_peer(to, source_address), source_address=source_address,
             to=to, to_address=to_address, protocol=protocol, port=int(port, 0) if port else None,
             verdict=drop.verdict if drop.verdict in ("blocked", "rejected") else "dropped",

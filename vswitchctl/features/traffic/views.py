@@ -20,7 +20,7 @@ from vswitchctl.model.views.trace import DroppedPacket
 from vswitchctl.model.views.traffic import HostTraffic, ObservedTraffic
 
 MAX_ALLOWED_ROWS = 200
-"""A host reports at most this many kinds of allowed traffic."""
+"""A host reports at most this many kinds of allowed traffic for each topology."""
 
 MIN_READ_INTERVAL = 1.0
 """All requests within this many seconds share one reading of the switch."""
@@ -98,4 +98,9 @@ class TrafficService:
             for connection in self._read_connections(ConnectionQuery())
             if connection.topology in attributions and not connection.denied
         )
-        return _ranked(counts)[:MAX_ALLOWED_ROWS], max(0, len(counts) - MAX_ALLOWED_ROWS)
+        rows, ranks = [], Counter[str]()
+        for row in _ranked(counts):
+            ranks[row.topology] += 1
+            if ranks[row.topology] <= MAX_ALLOWED_ROWS:
+                rows.append(row)
+        return rows, len(counts) - len(rows)

@@ -16,6 +16,7 @@ class ObservedTraffic(View):
     """The connections or dropped packets that share a source, a destination, a port and a verdict."""
 
     topology: str
+    generation: int = Field(0, description="The generation to which the rule number and the line refer.")
     tenant: str = ""
     source: str = Field("", description="The interface that sends the traffic. Empty if it is unknown.")
     source_address: str = Field("", description="The source IP address. Empty if it is unknown.")

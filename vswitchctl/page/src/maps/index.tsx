@@ -3,6 +3,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { Empty, Loading, Notice, Tabs, View } from "../components";
 import { faults } from "../state/health";
+import { doubt } from "../state/summary";
 import { migrations, networks, routers } from "../state/inventory";
 import { href, navigate, route } from "../state/router";
 import { tenantColor, tenantNames } from "../state/tenants";
@@ -112,7 +113,8 @@ export function MapView() {
           onSelect={(select) => show({ select })}
           onToggle={toggle}
         >
-          <div class="map-migrations" role="status">
+          <div class="map-notices" role="status">
+            {doubt.value && <p>{doubt.value}</p>}
             {moving.map((move) => (
               <p key={move.id}>
                 {move.domain} is migrating from {move.from_host} to {move.to_host}.

@@ -1,7 +1,7 @@
 /** Pans and zooms a map with the mouse, by touch and with the keyboard. */
 
 import { select } from "d3-selection";
-import { type D3ZoomEvent, zoom, zoomIdentity, zoomTransform } from "d3-zoom";
+import { type D3ZoomEvent, zoom, zoomIdentity } from "d3-zoom";
 import type { Point, Size } from "./sizes";
 
 const MARGIN = 20;
@@ -27,6 +27,7 @@ export function centerOf(element: Element): Point {
 export class Viewport {
   /** The map follows the size of the window and of the drawing until the user pans or zooms. */
   isFitted = true;
+  private scale = 0;
   private content: Size = { width: 1, height: 1 };
   private readonly svg: SVGSVGElement;
   private readonly behavior = zoom<SVGSVGElement, unknown>().scaleExtent([0.03, 5]).clickDistance(4);
@@ -39,6 +40,9 @@ export class Viewport {
     ]);
     this.behavior.on("zoom", (event: D3ZoomEvent<SVGSVGElement, unknown>) => {
       this.isFitted = false;
+      // During a pan, the browser may move a cached image of the map. A zoom needs a new, sharp image.
+      layer.style.willChange = event.transform.k === this.scale ? "transform" : "";
+      this.scale = event.transform.k;
       layer.setAttribute("transform", event.transform.toString());
     });
     select(svg).call(this.behavior).on("dblclick.zoom", null);
@@ -60,6 +64,7 @@ export class Viewport {
       (clientWidth - scale * width) / 2,
       (clientHeight - scale * height) / 2,
     );
+    this.scale = 0; // Fitting is not a pan, even if the scale stays the same.
     this.behavior.transform(select(this.svg), centered.scale(scale));
     this.isFitted = true;
   }
@@ -76,7 +81,7 @@ export class Viewport {
 
   /** Pan and zoom the map, if necessary, so that an element is visible and readable. */
   reveal(element: Element): void {
-    const { k: scale } = zoomTransform(this.svg);
+    const { scale } = this;
     const { x, y } = centerOf(element);
     const { left, right, top, bottom } = this.svg.getBoundingClientRect();
     if (scale < MIN_READABLE_SCALE) this.zoomBy(1 / scale);
@@ -97,7 +102,7 @@ export class Viewport {
   }
 
   private panBy(x: number, y: number): void {
-    const { k: scale } = zoomTransform(this.svg);
+    const { scale } = this;
     this.behavior.translateBy(select(this.svg), x / scale, y / scale);
   }
 

@@ -7,7 +7,7 @@ import { Badge, type Column, Notice, SourceLink, Table } from "../components";
 import { EditRuleButton } from "../editor";
 import { count } from "../format";
 import { isEndpoint, nodeOf, site } from "../maps/site";
-import { hosts } from "../state/inventory";
+import { hosts, topologies } from "../state/inventory";
 import { useQuery } from "../state/resource";
 import { href, navigate } from "../state/router";
 import { tenantColor } from "../state/tenants";
@@ -50,6 +50,15 @@ function isBackground(row: TrafficRow): boolean {
   return row.verdict === "dropped" && !row.source && !row.to;
 }
 
+/** Check whether the topology has changed since the report. The rule may then have another number and line. */
+function isOutdated(row: TrafficRow): boolean {
+  return Boolean(
+    topologies.data.value?.some(
+      ({ name, generation }) => name === row.topology && generation > row.generation,
+    ),
+  );
+}
+
 function ruleOf({ acl, rule, direction, reason }: TrafficRow): string {
   if (rule) return `${acl} rule ${rule}${direction === "out" ? " (outbound)" : ""}`;
   // The other columns already show the verdict, the interface and the line.
@@ -79,7 +88,9 @@ const COLUMNS: Column<TrafficRow>[] = [
     render: (row) => (
       <span class="traffic-rule">
         <span title={ruleOf(row)}>{ruleOf(row)}</span>{" "}
-        {row.rule > 0 && <EditRuleButton topology={row.topology} acl={row.acl} rule={row.rule} />}
+        {row.rule > 0 && !isOutdated(row) && (
+          <EditRuleButton topology={row.topology} acl={row.acl} rule={row.rule} />
+        )}
       </span>
     ),
   },
@@ -87,7 +98,14 @@ const COLUMNS: Column<TrafficRow>[] = [
     title: "Line",
     width: 1.15,
     value: (row) => row.line,
-    render: (row) => <SourceLink topology={row.topology} source={row.line} />,
+    render: (row) =>
+      isOutdated(row) ? (
+        <span class="soft" title="The topology has changed since this report.">
+          outdated
+        </span>
+      ) : (
+        <SourceLink topology={row.topology} source={row.line} />
+      ),
   },
   { title: "Host", width: 0.65, value: (row) => row.host },
   {
@@ -151,7 +169,11 @@ export function LiveTraffic() {
         <option value="allowed">Allowed</option>
         <option value="denied">Denied</option>
       </select>
-      <button onClick={() => setFrozenRows(frozenRows ? undefined : data?.rows)}>
+      <button
+        onClick={() =>
+          setFrozenRows(frozenRows ? undefined : data?.rows.map((row) => ({ ...row, isCurrent: false })))
+        }
+      >
         {frozenRows ? <Play /> : <Pause />} {frozenRows ? "Resume" : "Pause"}
       </button>
       <label class="row soft">

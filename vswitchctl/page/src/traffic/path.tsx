@@ -1,6 +1,6 @@
 /** Traces a packet between two interfaces or IP addresses, and shows its path as stages and on the map. */
 
-import { ArrowLeftRight } from "lucide-preact";
+import { ArrowLeftRight, X } from "lucide-preact";
 import { useMemo, useState } from "preact/hooks";
 import { Loading } from "../components";
 import { Canvas } from "../maps/canvas";
@@ -59,7 +59,7 @@ export function Path() {
         query={query}
         onSubmit={(next) => (JSON.stringify(next) === key ? reload() : showPath(next))}
       />
-      <div aria-live="polite">
+      <div class="path-verdict" aria-live="polite" aria-busy={isLoading}>
         {!isComplete ? (
           <p class="path-hint soft">
             Enter a source and a destination, or select two endpoints on the map. No packet is sent.
@@ -165,6 +165,15 @@ function PathForm({ query, onSubmit }: { query: PathQuery; onSubmit: (query: Pat
           {...bind("port")}
         />
       </label>
+      {draft.address && (
+        <button
+          type="button"
+          title="Use the address of the interface instead"
+          onClick={() => onSubmit({ ...draft, address: "" })}
+        >
+          Source address {draft.address} <X />
+        </button>
+      )}
       <button class="primary">Trace</button>
       <datalist id="path-ends">{options}</datalist>
     </form>
