@@ -17,7 +17,7 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import note_line, print_lines, warning_line
+from vswitchctl.cli.common.output import binary_stdout, note_line, print_lines, warning_line
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.plurals import counted
 
@@ -133,7 +133,7 @@ def _open_output(write: str | None, json: bool) -> AbstractContextManager[IO[byt
     if write is None:
         return nullcontext() if json else decoding(lambda line: print_lines([line]))
     if write == STDOUT:
-        return nullcontext(sys.stdout.buffer)
+        return nullcontext(binary_stdout())
     return open(write, "wb", opener=partial(os.open, mode=0o600))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final, TextIO
+from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
 from vswitchctl.control_characters import escape_document, escape_line, escape_markup
 
@@ -81,6 +81,11 @@ def print_document(text: str, *, markup: bool = False) -> None:
     """
     escaped = escape_markup(text) if markup else escape_document(text)
     sys.stdout.write(escaped if escaped.endswith("\n") else escaped + "\n")
+
+
+def binary_stdout() -> BinaryIO:
+    """Return standard output for a stream of binary data. The caller must check that it is not a terminal."""
+    return sys.stdout.buffer
 
 
 def write_binary(data: bytes) -> None:

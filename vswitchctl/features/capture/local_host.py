@@ -32,6 +32,7 @@ class LocalCapture:
         self._lock = threading.Lock()
         self._processes: dict[Device, Tcpdump] = {}
         self._last_seen: dict[Device, float] = {}
+        self._failed_to_listen: set[Device] = set()
         self._is_stopped = False
 
     def start(self) -> None:
@@ -63,12 +64,18 @@ class LocalCapture:
         process = Tcpdump(device, expression, self._request.snaplen, self._stream.add_packets)
         self._processes[device] = process
         self._stream.set_capturing(self._loop.host, True)
+        if device in self._failed_to_listen:
+            # Each attempt can take seconds, for example if the filter names a host and DNS is down. The
+            # capture already has a gap, so another wait would only delay the reconcile loop.
+            return
         if not process.started.wait(START_TIMEOUT):
             self._stream.warn(f"packets may be missing, because tcpdump is slow to start on {place}")
         elif process.has_listened and device in self._last_seen:
             self._stream.warn(f"packets may be missing, because tcpdump had to be restarted on {place}")
         elif process.has_listened:
             self._stream.note(f"capturing {self.target.name} on {place}")
+        if not process.has_listened:
+            self._failed_to_listen.add(device)
 
     def _reap(self) -> None:
         """Report and forget the processes that have ended."""
