@@ -20,10 +20,11 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import example
 
 LINES_ONLY = [
+    "GET /api/v1/trace/live within trace",
     "GET /api/v1/operations/{operation_id}/events within operations",
     "POST /api/v1/vms/{domain}/migration within vms",
     "POST /api/v1/evacuation within vms",
-    "GET /api/v1/trace/live within trace",
+    "POST /api/v1/captures/{endpoint} within captures",
 ]
 """Streams of lines, which the generator does not know: of their answers it warns, and of nothing else."""
 
