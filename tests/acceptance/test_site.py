@@ -12,12 +12,12 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.installed.capture_steps import capture_the_packets_of_a_vm
 
 from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.installed.audit_steps import derive_a_rule_in_audit_mode
 from tests.support.installed.bgp_steps import announce_routes_with_bgp
+from tests.support.installed.capture_steps import capture_the_packets_of_a_vm
 from tests.support.installed.checkout import RELEASES
 from tests.support.installed.checks_steps import balance_connections
 from tests.support.installed.cluster_steps import form_the_cluster, replace_the_first_host

@@ -148,6 +148,7 @@ def test_purge_removes_what_is_ours_alone(settings: Settings, embedded: Embedded
     up(embedded)
     theirs = settings.state_dir / "theirs"
     theirs.write_text("kept")
+    (settings.state_dir / "text.key").write_text("The first apply creates this key.")
 
     embedded.down(purge=True)
 

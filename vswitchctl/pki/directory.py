@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+TEXT_KEY_FILE = "text.key"
+"""The file in the state directory that contains the host's own key for the texts of applied files."""
+
 
 @dataclass(frozen=True)
 class Directory:

@@ -17,7 +17,7 @@ from typing import Final
 
 from cryptography.fernet import Fernet, InvalidToken
 
-from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.directory import TEXT_KEY_FILE, Directory
 from vswitchctl.pki.private_file import write_private
 
 RETAINED_KEYS: Final = "text-keys"
@@ -31,7 +31,7 @@ class TextKeys:
 
     def __init__(self, pki_dir: Path, state_dir: Path) -> None:
         self._members = Directory(pki_dir).members
-        self._own_file = state_dir / "text.key"
+        self._own_file = state_dir / TEXT_KEY_FILE
 
     def encrypt(self, content: bytes) -> tuple[str, str]:
         """Return a digest and the encrypted content. Equal digests mean the same content and the same key."""

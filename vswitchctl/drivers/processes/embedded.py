@@ -28,7 +28,7 @@ from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid, wait_exit
 from vswitchctl.drivers.processes.supervisor import Servers
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.directory import TEXT_KEY_FILE, Directory
 from vswitchctl.settings import UNIX, Settings, answers, make_private
 from vswitchctl.time_scale import scaled
 
@@ -252,6 +252,7 @@ class Embedded:
         self._settings.database_servers_file.unlink(missing_ok=True)
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(Directory(self._settings.pki_dir).cluster)
+        (self._state / TEXT_KEY_FILE).unlink(missing_ok=True)
         (self._state / "daemon.log").unlink(missing_ok=True)
         shutil.rmtree(self._ovs_state, ignore_errors=True)
         for directory in (self._state, self._run):
