@@ -85,7 +85,8 @@ class Listeners:
         if protocol in _ADDRESS_REPLIES:
             self.address_replies[place.station].add(headers[0])
         # ICMP errors and echo replies quote the mark, but their sender is a well-behaved receiver.
-        elif protocol != "other" and (number := read_mark(frame)) is not None:
+        # A mirror can carry such a reply through a tunnel, so the innermost header decides.
+        elif headers[-1].protocol != "other" and (number := read_mark(frame)) is not None:
             self._record(Arrival(number, place, tuple(headers)))
         elif protocol == "tcp" and not (place.is_capture or place.is_underlay):
             self.unmarked_tcp[place].add(headers[0])
