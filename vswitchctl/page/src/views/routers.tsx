@@ -4,8 +4,8 @@ import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column } from "../components";
 import { byName } from "../format";
 import { healthOfEntity } from "../objects/health";
-import { idOf } from "../objects/nodes";
-import { natRules, routers, routes } from "../state/inventory";
+import { idOf, ratesOfInterfaces } from "../objects/nodes";
+import { interfaces, natRules, routers, routes } from "../state/inventory";
 import {
   InterfaceLink,
   linkColumn,
@@ -15,6 +15,7 @@ import {
   syncColumn,
   tenantColumn,
   topologyColumn,
+  trafficColumn,
 } from "./columns";
 import { RecentEvents } from "./events";
 import { Detail, detailView, TabbedView, TableCard } from "./frames";
@@ -71,6 +72,16 @@ const ROUTE_COLUMNS: Column<Schemas["RouteView"]>[] = [
   linkColumn("Network", "network", (row) => row.network),
   { title: "Kind", value: (row) => row.kind },
   sourceColumn,
+];
+
+const NETWORK_COLUMNS: Column<{ topology: string; name: string }>[] = [
+  nameColumn("network"),
+  trafficColumn(({ topology, name }) =>
+    ratesOfInterfaces(
+      interfaces.data.value?.filter((member) => member.topology === topology && member.network === name) ??
+        [],
+    ),
+  ),
 ];
 
 const TABS = {
@@ -130,6 +141,12 @@ export const RouterDetail = detailView(
       >
         <TableCard label="NAT" rows={natRules.data.value?.filter(isOwn)} columns={NAT_COLUMNS} />
         <TableCard label="Routes" rows={routes.data.value?.filter(isOwn)} columns={ROUTE_COLUMNS} />
+        <TableCard
+          label="Traffic of the networks"
+          note="The rates include traffic that stays inside a network."
+          rows={router.networks.map((name) => ({ topology, name }))}
+          columns={NETWORK_COLUMNS}
+        />
         <RecentEvents filter={(event) => event.topology === topology && event.entity === router.entity} />
       </Detail>
     );
