@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from pydantic import ConfigDict, Field
 
-from vswitchctl.model.views.common import View
+from vswitchctl.model.views.common import RequestBody, View
 
 MAX_SNAPLEN: Final = 262_144
 """The default snapshot length of tcpdump(8), which is also the maximum for Ethernet."""
@@ -14,7 +14,7 @@ MAX_SNAPLEN: Final = 262_144
 MAX_FILTER_LENGTH: Final = 4096
 
 
-class CaptureRequest(View):
+class CaptureRequest(RequestBody):
     """The options of a packet capture. Without `count` and `seconds`, the capture runs until you stop it."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
@@ -36,7 +36,7 @@ class CaptureRequest(View):
     )
 
 
-class CaptureStop(View):
+class CaptureStop(RequestBody):
     """A request to end a running capture."""
 
     id: str = Field(description="The field `id` of the capture's updates.")
