@@ -100,12 +100,17 @@ export function ProblemList({ items }: { items: ProblemItem[] }) {
   );
 }
 
-/** Return one item for each distinct fault, and one item for each kind of check that passes. */
+/** Return one item for each cause of faults, and one item for each kind of check that passes. */
 function describeChecks(checks: HealthCheck[]): ProblemItem[] {
-  const groups = Map.groupBy(checks, (check) => (check.health === "ok" ? check.kind : check.reason));
+  const groups = Map.groupBy(checks, ({ health, kind, cause, reason }) =>
+    health === "ok" ? kind : [health, kind, cause || reason].join(),
+  );
   return [...groups.values()].map((group) => {
     const [check] = group;
-    if (check.health !== "ok") return { ...check, severity: check.health };
+    if (check.health !== "ok") {
+      const consequences = [...new Set(group.map(({ reason }) => reason))].slice(1);
+      return { ...check, severity: check.health, consequences };
+    }
     const names = [...new Set(group.map(({ name }) => name))].filter(
       (name) => name && name !== checkTitle(check.kind),
     );
