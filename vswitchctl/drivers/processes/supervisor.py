@@ -25,6 +25,9 @@ LOG = logging.getLogger(__name__)
 IDLE_INTERVAL = 2.0
 """A supervisor without processes checks at this interval whether the host has become a member."""
 
+RECHECK_INTERVAL = 0.1
+"""This pause prevents a busy loop if a process is running but cannot be watched."""
+
 
 class Servers(NamedTuple):
     """A group of processes that are supervised together, such as ovsdb-server and ovs-vswitchd.
@@ -45,6 +48,7 @@ class Supervisor:
     def __init__(self, servers: Servers, log: RestartLog) -> None:
         self._servers = servers
         self._log = log
+        self._restart_count = 0
         self._closed, self._close = os.pipe()
         self._thread = threading.Thread(target=self._run, name=f"supervise-{servers.name}", daemon=True)
 
@@ -67,11 +71,15 @@ class Supervisor:
             while True:
                 if self._wait((), backoff(attempts)):
                     return
-                attempts += 1
+                earlier_restarts = self._restart_count
                 failure, failed = self._start(failure, failed)
+                # A planned stop, as in a CA rotation, leaves nothing to restart and must not add a delay.
+                if failure or self._restart_count > earlier_restarts:
+                    attempts, last_start = attempts + 1, time.monotonic()
+                elif self._wait((), RECHECK_INTERVAL):
+                    return
                 if not failure:
                     break
-            last_start = time.monotonic()
 
     def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
         """Try to start the stopped processes, and return (error message, names of failed processes).
@@ -95,6 +103,7 @@ class Supervisor:
         return "", frozenset()
 
     def _record_restart(self, daemon: OvsDaemon) -> None:
+        self._restart_count += 1
         LOG.warning("vswitchctl restarted process %s, because the process was no longer running", daemon.name)
         self._log.add(daemon.name, daemon.log)
 
