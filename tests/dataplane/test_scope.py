@@ -8,15 +8,19 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from tests.support.daemon.stack import until
 from tests.support.database.intent_server import IntentServer
-from vswitchctl.errors import NotFound
+from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import FullReplica
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.plan import Planner
 
 pytestmark = pytest.mark.default
 
@@ -224,3 +228,27 @@ def test_everything_is_there_while_somebody_asks(connect: Open) -> None:
         assert own.read() == {}
         with pytest.raises(NotFound):
             whole.delete("mine")
+
+
+def test_a_plan_during_an_outage_does_not_treat_another_hosts_topology_as_new(
+    server: IntentServer, connect: Open
+) -> None:
+    mine, other = spread("mine", "hv1"), spread("other", "hv2")
+    writer = connect("hv2")
+    writer.write(mine, {})
+    writer.write(other, {})
+    own = connect("hv1", only_own=True)
+    own.wait_until(lambda stored: stored is not None, "mine")
+    server.kill()
+    until(lambda: own.cut_off, "the host notices the outage")
+
+    connect_briefly = partial(IntentDatabase, server.remote, host="hv1", timeout=0.2)
+    with contextlib.closing(FullReplica(own, connect_briefly)) as site:
+        planner = Planner(site.read, SimpleNamespace(host="hv1"), (), site.hosts, site.read_all)
+        assert planner.propose(TopologyDocument(topology=mine)).stored.generation == 1
+        with pytest.raises(Unreachable):
+            planner.propose(TopologyDocument(topology=other))
+
+        server.start()
+        until(lambda: own.connected, "the host has connected again")
+        assert planner.propose(TopologyDocument(topology=other)).stored.generation == 1

@@ -86,7 +86,7 @@ class Host:
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
-        self.planner = Planner(store.read, loop, apps, store.hosts)
+        self.planner = Planner(store.read, loop, apps, store.hosts, store.read_all)
         self.acl_log = acl_log
         self._doctor, self._loop = doctor, loop
         running = Operations(loop, acl_log.journal)

@@ -34,6 +34,15 @@ class TopologyStore(IntentClient):
         with self._reading(or_restored=True):
             return self._replica.intent()
 
+    def read_all(self) -> Intent:
+        """Return the same snapshot as `read`, but never one from this host's disk. Raises Unreachable.
+
+        During an outage, `FullReplica.read` can return only this host's topologies. Use this method before
+        you conclude that a topology does not exist.
+        """
+        with self._reading():
+            return self._replica.intent()
+
     def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
         """For each expected migration, return the topology that `read` will return after it.
 
