@@ -13,9 +13,7 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import ApplyError, UserError
-from vswitchctl.features.audit.records import RecordFiles
 from vswitchctl.features.encryption.keys import KeyFiles
-from vswitchctl.features.health_checks.results import save_failures
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
 from vswitchctl.pipeline.app import load_apps
@@ -38,8 +36,6 @@ def delete_networks(settings: Settings) -> list[str]:
     Stop the daemon before the call. If the call starts Open vSwitch, stop Open vSwitch afterwards.
     """
     settings.make_directories()
-    save_failures(settings.state_dir, {})
-    RecordFiles(settings.state_dir).delete_all()
     has_switch, has_libvirt = _start_switch(settings), _can_load_libvirt()
     if has_switch and has_libvirt:
         return _delete_with_loop(settings) + _delete_wireguard(settings)
