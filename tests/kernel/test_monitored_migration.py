@@ -12,11 +12,13 @@ import pytest
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import encrypted_site
+from tests.support.scenarios.migrating_capture import MOVER, assert_capture_follows_two_migrations
 from tests.support.scenarios.mirrors import recording
-from tests.support.traffic.captures import FastPing, assert_has_each_answered_ping_once, started
+from tests.support.traffic.captures import (
+    ECHO_REPLY,
+    ECHO_REQUEST,
+)
 
-MOVER = "10.1.0.3"
-ECHO_REQUEST, ECHO_REPLY = 8, 0
 FULL_SIZE = 1450 - 28
 """The ICMP payload that fills the MTU of the tunnel."""
 
@@ -54,12 +56,5 @@ def assert_every_packet_is_copied(lab: Lab) -> None:
 
 def test_a_capture_and_a_mirror_follow_two_migrations(lab: Lab, tmp_path: Path) -> None:
     assert_every_packet_is_copied(lab)
-    file, ping = tmp_path / "mover.pcap", FastPing(tmp_path / "ping.log")
-    with started(lab.process("hv1", "vswitchctl", "capture", "mover", "icmp", "-w", str(file))) as capture:
-        with ping.running(lab, "hv1", "one", MOVER):
-            for host in ("hv1", "hv2"):
-                lab.run("hv1", "vswitchctl", "migrate", "mover", "--to", host)
-                ping.await_replies()
-        capture.stop()
-    assert_has_each_answered_ping_once(file, ping.output, 150)
+    assert_capture_follows_two_migrations(lab, tmp_path)
     assert_every_packet_is_copied(lab)

@@ -8,9 +8,8 @@ from tests.support.api.rest import rest
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.member_and_host import pair, status_of
+from tests.support.scenarios.migrating_capture import assert_capture_follows_two_migrations
 from tests.support.traffic.captures import (
-    FastPing,
-    assert_has_each_answered_ping_once,
     find_tcpdumps,
     started,
 )
@@ -18,8 +17,6 @@ from vswitchctl.intent.migration_grants import GrantedRequest
 from vswitchctl.lab.lab import API_SOCKET
 
 __all__ = ["pair"]
-
-MOVER = "10.1.0.3"
 
 
 def read_log(lab: Lab, host: str) -> str:
@@ -46,14 +43,7 @@ def test_tcpdump_on_another_host_is_audited_and_ends_with_the_client(pair: Lab) 
 
 def test_tcpdump_listens_before_a_new_device_carries_traffic(pair: Lab, tmp_path: Path) -> None:
     """Unlike a VM, a namespace receives packets as soon as it has a port on the destination host."""
-    file, ping = tmp_path / "mover.pcap", FastPing(tmp_path / "ping.log")
-    with started(pair.process("hv1", "vswitchctl", "capture", "mover", "icmp", "-w", str(file))) as capture:
-        with ping.running(pair, "hv1", "one", MOVER):
-            for host in ("hv1", "hv2"):
-                pair.run("hv1", "vswitchctl", "migrate", "mover", "--to", host)
-                ping.await_replies()
-        capture.stop()
-    assert_has_each_answered_ping_once(file, ping.output, 150)
+    assert_capture_follows_two_migrations(pair, tmp_path)
 
 
 def test_an_ordinary_host_reports_that_it_cannot_follow_its_endpoint(pair: Lab) -> None:
