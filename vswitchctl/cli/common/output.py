@@ -90,7 +90,7 @@ def binary_stdout() -> BinaryIO:
 
 def write_binary(data: bytes) -> None:
     """Write binary data to standard output. The caller must check that the output is not a terminal."""
-    sys.stdout.buffer.write(data)
+    binary_stdout().write(data)
 
 
 def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict[str, object]) -> None:
