@@ -15,12 +15,15 @@ import pytest
 
 from tests.support.daemon.stack import until
 from tests.support.database.intent_server import IntentServer
+from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.full_replica import FullReplica
+from vswitchctl.intent.full_replica import FullReplica, read_including
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.plan import Planner
+from vswitchctl.planning.topology_files import TopologyFiles
+from vswitchctl.planning.writer import TopologyWriter
 
 pytestmark = pytest.mark.default
 
@@ -230,8 +233,8 @@ def test_everything_is_there_while_somebody_asks(connect: Open) -> None:
             whole.delete("mine")
 
 
-def test_a_plan_during_an_outage_does_not_treat_another_hosts_topology_as_new(
-    server: IntentServer, connect: Open
+def test_an_outage_does_not_make_another_hosts_topology_look_absent(
+    server: IntentServer, connect: Open, tmp_path: Path
 ) -> None:
     mine, other = spread("mine", "hv1"), spread("other", "hv2")
     writer = connect("hv2")
@@ -244,7 +247,15 @@ def test_a_plan_during_an_outage_does_not_treat_another_hosts_topology_as_new(
 
     connect_briefly = partial(IntentDatabase, server.remote, host="hv1", timeout=0.2)
     with contextlib.closing(FullReplica(own, connect_briefly)) as site:
-        planner = Planner(site.read, SimpleNamespace(host="hv1"), (), site.hosts, site.read_all)
+        # This loop has no `paused` method, because no request may pause it while waiting for the database.
+        loop = SimpleNamespace(host="hv1")
+        planner = Planner(partial(read_including, site), loop, (), site.hosts)
+        inventory, files = DeclaredService(site, loop), TopologyFiles(site, tmp_path, tmp_path)
+        destroy = TopologyWriter(site, inventory, planner, None, None).destroy
+        assert inventory.stored("mine").generation == 1
+        for request in (inventory.stored, inventory.history, planner.plan_destroy, files.view, destroy):
+            with pytest.raises(Unreachable):
+                request("other")
         assert planner.propose(TopologyDocument(topology=mine)).stored.generation == 1
         with pytest.raises(Unreachable):
             planner.propose(TopologyDocument(topology=other))
@@ -252,3 +263,5 @@ def test_a_plan_during_an_outage_does_not_treat_another_hosts_topology_as_new(
         server.start()
         until(lambda: own.connected, "the host has connected again")
         assert planner.propose(TopologyDocument(topology=other)).stored.generation == 1
+        with pytest.raises(NotFound):
+            inventory.stored("absent")

@@ -32,7 +32,7 @@ from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.features.recovery.service import Recovery
 from vswitchctl.features.traffic.views import TrafficService
-from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.migration.forwarding import RemoteMigrations
 from vswitchctl.migration.source_host import find_source_host
 from vswitchctl.migration.start import MigrationStarter
@@ -86,7 +86,7 @@ class Host:
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
-        self.planner = Planner(store.read, loop, apps, store.hosts, store.read_all)
+        self.planner = Planner(partial(read_including, store), loop, apps, store.hosts)
         self.acl_log = acl_log
         self._doctor, self._loop = doctor, loop
         running = Operations(loop, acl_log.journal)

@@ -16,7 +16,7 @@ from typing import Any
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.state.intent import Stored, Unconfirmed
+from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
 
 IDLE_TIMEOUT = 300.0
@@ -173,3 +173,13 @@ Database = IntentDatabase | FullReplica
 
 On a standalone host, a plain `IntentDatabase` already holds every topology.
 """
+
+
+def read_including(store: Database, name: str) -> Intent:
+    """Return the stored topologies. The result lacks the named topology only if it does not exist.
+
+    During an outage, `store.read` can return only this host's topologies. If the named topology is not among
+    them, this function waits for the whole database, or raises Unreachable.
+    """
+    intent = store.read()
+    return intent if name in intent else store.read_all()

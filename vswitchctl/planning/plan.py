@@ -105,13 +105,12 @@ class Planner:
 
     def __init__(
         self,
-        read: Callable[[], Intent],
+        read_including: Callable[[str], Intent],
         loop: LoopHandle,
         apps: Sequence[App],
         hosts: Callable[[], Mapping[str, StoredHost]],
-        read_all: Callable[[], Intent] | None = None,
     ) -> None:
-        self._read, self._read_all = read, read_all or read
+        self._read_including = read_including
         self._hosts = hosts
         self._loop = loop
         self._apps = apps
@@ -124,14 +123,9 @@ class Planner:
         self._propose = Proposer(loop.host, hosts)
         self._local_parts = Latest(local_part)
 
-    def _read_for(self, name: str) -> Intent:
-        """Return the stored topologies. Unlike `read`, never omit the named one because of an outage."""
-        intent = self._read()
-        return intent if name in intent else self._read_all()
-
     def check(self, document: TopologyDocument) -> None:
         """Raise InvalidTopology if the document is invalid, or Conflict if this host cannot implement it."""
-        intent = self._read_for(document.topology.name)
+        intent = self._read_including(document.topology.name)
         proposal = self._propose(document, intent)
         with self._loop.paused():
             self._desired(proposal.candidate, self._written_part(proposal), intent, self._read_host())
@@ -143,7 +137,7 @@ class Planner:
         For example, the node may need a device that is in use, or a VM's NIC may lose a protection that its
         libvirt XML configures.
         """
-        intent = self._read_for(topology)
+        intent = self._read_including(topology)
         stored = find(intent, topology)
         change = build_node_change(stored.declared, name, document)
         links = change.written("links")
@@ -166,7 +160,7 @@ class Planner:
         If `flows` is true, the plan lists every changed flow. If `impact` is true, the plan also describes
         the effects on traffic and on the switch.
         """
-        intent = self._read_for(document.topology.name)
+        intent = self._read_including(document.topology.name)
         proposal = self._propose(document, intent)
         stored, candidate, renumbered = proposal.stored, proposal.candidate, _renumbered(proposal)
         view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
@@ -184,7 +178,7 @@ class Planner:
 
         Raises InvalidTopology or Conflict.
         """
-        return self._propose(document, self._read_for(document.topology.name))
+        return self._propose(document, self._read_including(document.topology.name))
 
     def plan_change(self, change: ProposedChange, *, flows: bool = False, impact: bool = False) -> PlanView:
         """Return what a topology change would do on this host. The sender has already validated it.
@@ -306,8 +300,8 @@ class Planner:
 
     def plan_destroy(self, name: str) -> PlanView:
         """Return the changes that destroying a topology would cause now. Raises NotFound."""
+        stored = find(self._read_including(name), name)
         with self._loop.paused():
-            stored = find(self._read_for(name), name)
             host = self._read_host()
             remaining = self._underlay_without(name, host.facts)
             view = build_host_plan(

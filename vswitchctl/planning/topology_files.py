@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from vswitchctl.diagnostics.inventory.declared import find
-from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.intent.text_rows import EncryptedText
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology_file import TopologyFileView
@@ -51,7 +51,7 @@ class TopologyFiles:
 
         Raises NotFound, InvalidTopology and Unreachable.
         """
-        generation = generation or find(self._store.read(), name).generation
+        generation = generation or find(read_including(self._store, name), name).generation
         topology, sources = self._store.document(name, generation)
         sources = flat_sources(sources)
         try:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
+from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.intent.text_rows import EncryptedText
 from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.state.intent import PolicyChange, Unconfirmed
+from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
@@ -62,7 +62,7 @@ class TopologyWriter:
         Conflict if a required device is already in use.
         """
         self._planner.check(document)
-        before = self._store.read().get(document.topology.name)
+        before = self._read(document.topology.name)
         waiting = {change.topology for change in self._store.unconfirmed()}
         operation = self._write(
             "apply", document, expected_generation=expected_generation, confirm=confirm, text=text
@@ -77,6 +77,9 @@ class TopologyWriter:
                 EventKind.CONFIRMATION_AWAITED, operation.topology, operation.generation, message
             )
         return operation
+
+    def _read(self, name: str) -> Stored | None:
+        return read_including(self._store, name).get(name)
 
     def _write(
         self, kind: Literal["apply", "rollback"], document: TopologyDocument, **how: Any
@@ -132,7 +135,7 @@ class TopologyWriter:
         The method does not wait for the hosts. Raises InvalidTopology if the change would make the topology
         invalid. Also raises NotFound and Outdated.
         """
-        refuse_new_entity_keys(change.value, lambda: self._store.read().get(topology), self._store.hosts)
+        refuse_new_entity_keys(change.value, lambda: self._read(topology), self._store.hosts)
         request = EntityWrite(
             topology,
             lambda stored: policy_change_set(stored.topology, change),
@@ -157,7 +160,7 @@ class TopologyWriter:
         """
         if document is not None:
             self._planner.check_node(topology, name, document)
-        refuse_new_entity_keys(document, lambda: self._store.read().get(topology), self._store.hosts)
+        refuse_new_entity_keys(document, lambda: self._read(topology), self._store.hosts)
         request = EntityWrite(
             topology, lambda stored: node_change(stored, name, document, source, create=create)
         )
@@ -176,7 +179,7 @@ class TopologyWriter:
         `unconfirmed` is true if a new topology is deleted because the user did not confirm it in time. Raises
         NotFound and Outdated.
         """
-        stored = find(self._store.read(), name)
+        stored = self._inventory.stored(name)
         since = self._operations.moment()
         self._store.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
         return self._operations.destroy(stored, since)

@@ -123,6 +123,8 @@ class MemoryStore:
             for name, stored in dict(self._service.all).items()
         }
 
+    read_all = read
+
     def history(self, name: str) -> tuple[Generation, ...]:
         if name not in self._service.past_documents:
             raise NotFound(f"topology '{name}' has no history")

@@ -54,7 +54,7 @@ class PlanningHost:
         self.netlink = ObservedNetlink(NetlinkState(), {}, {}, {})
         self.facts = Facts(host=name, system_datapath=True)
         self.loop = self._create_loop()
-        self.planner = Planner(lambda: self.intent, self.loop, load_apps(), self.registered)
+        self.planner = Planner(lambda _: self.intent, self.loop, load_apps(), self.registered)
         self.inventory = SimpleNamespace(stored=lambda topology: find(self.intent, topology))
         self._cluster = cluster
         self._app = FastAPI(routes=list(ROUTES))

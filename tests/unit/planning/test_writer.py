@@ -23,6 +23,8 @@ class Store:
     def read(self) -> Intent:
         return dict(self.stored)
 
+    read_all = read
+
     def unconfirmed(self) -> tuple[()]:
         return ()
 

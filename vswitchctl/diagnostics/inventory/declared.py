@@ -35,7 +35,7 @@ from vswitchctl.diagnostics.inventory.views import (
     topology_view,
 )
 from vswitchctl.errors import NotFound
-from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
@@ -115,7 +115,7 @@ class DeclaredService:
 
         Raise NotFound if the topology does not exist.
         """
-        return find(self._declared.read(), topology)
+        return find(read_including(self._declared, topology), topology)
 
     def host_labels(self, *, everywhere: bool = True) -> Mapping[str, dict[str, str]]:
         """Return the labels of each host. If `everywhere` is false, read only this host's topologies."""
@@ -126,7 +126,7 @@ class DeclaredService:
 
         Raise NotFound if the topology is unknown.
         """
-        stored = self._declared.read().get(topology)
+        stored = read_including(self._declared, topology).get(topology)
         current = stored.generation if stored is not None else 0
         generations, unconfirmed = self._declared.history(topology), self._declared.unconfirmed()
         return tuple(generation_views(topology, generations, current, unconfirmed))

@@ -296,7 +296,7 @@ def test_a_qdisc_that_came_after_a_plan_is_looked_at_for_the_same_layout() -> No
         qdiscs=lambda: kinds, speeds=lambda names: {}, uses=lambda names: {}, ingress_filtered=lambda: ()
     )
     loop: Any = SimpleNamespace(host="hv1", netlink=netlink, max_meter_id=lambda kind, ovs: 1 << 20)
-    planner, candidate = Planner(dict, loop, (), dict), Stored(topology(), 1, {}, home="hv1")
+    planner, candidate = Planner(lambda _: {}, loop, (), dict), Stored(topology(), 1, {}, home="hv1")
     mine = Owner("t", "links/br-b--wan")
     ovs = replace(observed(), names={"eth1": mine, "eth2": mine})
     host: Any = (ovs, ObservedNetlink(NetlinkState(), {}, {}, {}), KERNEL)
