@@ -137,6 +137,8 @@ def _require_built() -> None:
 
 def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> None:
     """Serve the web UI of a daemon until Ctrl-C. Raise Conflict if the port is in use."""
+    import logging
+
     import uvicorn
 
     from vswitchctl.page.local import ONE_TIME_CODE_PATH, local_page
@@ -157,6 +159,8 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):
         webbrowser.open(f"{origin}{ONE_TIME_CODE_PATH}{code}")
+    # After Ctrl-C, uvicorn's `Server.shutdown` cancels the open requests and logs each one as an error.
+    logging.getLogger("uvicorn.error").addFilter(lambda _: not server.should_exit)
     server.run(sockets=[listener])
 
 
