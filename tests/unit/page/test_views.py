@@ -259,6 +259,11 @@ def test_the_header_does_not_look_fine_while_the_health_is_unknown(healthy_page:
     expect(page.locator("#health.neutral")).to_contain_text("too old to report health")
 
 
+def test_a_timeout_is_explained(healthy_page: Page) -> None:
+    healthy_page.evaluate("() => { AbortSignal.timeout = AbortSignal.timeout.bind(AbortSignal, 0) }")
+    expect(healthy_page.locator("#health.bad")).to_contain_text("unknown: the daemon did not reply in time")
+
+
 def test_the_status_is_requested_less_often_than_the_health(healthy_page: Page, api) -> None:
     page = healthy_page
     urls: list[str] = []

@@ -21,6 +21,8 @@ export class ApiError extends Error {
 }
 
 export function messageOf(error: unknown): string {
+  if (error instanceof DOMException && error.name === "TimeoutError")
+    return "the daemon did not reply in time";
   return error instanceof Error ? error.message : String(error);
 }
 
