@@ -105,6 +105,7 @@ class Host:
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)
+        self.local_acl_counters = AclCounterService(local_store.read, loop)
         self.audit = AuditService(store, local_store, loop, appctl, peers, settings().state_dir)
         self.qos_counters = QosCounterService(self.flows, loop)
 

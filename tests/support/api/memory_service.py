@@ -232,7 +232,7 @@ class MemoryService(DeclaredService):
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(migrations=lambda: self.migration_views, read=MemoryStore(self).read)
-        self.acl_counters = Capability(rules=self._rules)
+        self.acl_counters = self.local_acl_counters = Capability(rules=self._rules)
         self.audit = Capability(
             read=lambda *_, wide: EXAMPLES["AclAuditView"],
             clear=lambda _: EXAMPLES["ClearedAuditView"],

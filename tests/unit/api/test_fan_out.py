@@ -256,3 +256,10 @@ def test_an_address_for_others(text: str, address: str) -> None:
 def test_what_is_no_address_for_others(text: str) -> None:
     with pytest.raises(UserError, match="peer_listen"):
         peer_address(text)
+
+
+def test_other_hosts_add_their_acl_counters_without_the_whole_database(two: Two) -> None:
+    http, _, here, there = two
+    here.rule_views, there.rule_views = (rule(1, 3),), (rule(1, 4),)
+    del there.acl_counters, here.local_acl_counters
+    assert [view["packets"] for view in http.get("/acls").json()] == [7]

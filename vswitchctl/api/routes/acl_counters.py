@@ -7,6 +7,7 @@ from typing import Annotated
 from fastapi import Query
 
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
@@ -35,9 +36,10 @@ router = noun_router("acls")
 
 @router.get("/acls")
 @access(tenants=True)
-def acls(host: HostDep) -> tuple[AclRuleView, ...]:
+def acls(host: HostDep, everywhere: EverywhereDep) -> tuple[AclRuleView, ...]:
     """List the ACL rules of all topologies, with their hit counters."""
-    return host.acl_counters.rules()
+    # A host that only adds its counters must not load the topologies of all other hosts.
+    return (host.acl_counters if everywhere else host.local_acl_counters).rules()
 
 
 @router.get("/acls/log")
