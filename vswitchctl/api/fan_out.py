@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Final, Generic, Protocol, TypeVar
 
@@ -32,6 +33,9 @@ UNREACHABLE_HEADER_SCHEMA: Final = {
     ),
     "schema": {"type": "string"},
 }
+
+MERGED_HEADER: Final = "Vswitchctl-Merged"
+"""The request header with which a daemon announces that it merges the reply into its own list."""
 
 PEER_REPLY_TIMEOUT: Final = scaled(30.0)
 """The timeout in seconds for another host's reply.
@@ -156,8 +160,9 @@ class Elsewhere(Generic[V]):
         self._replies: Mapping[str, Future[Reply]] = {}
         self._unknown: VswitchctlError | None = None
         if issubclass(view, OnHost) and not is_of_one(request):
+            peer_request = replace(question_of(request, "limit", "cursor"), headers={MERGED_HEADER: "true"})
             try:
-                self._replies = self._peers.ask_all(question_of(request, "limit", "cursor"))
+                self._replies = self._peers.ask_all(peer_request)
             except VswitchctlError as error:
                 # The host list could not be read from the database, so return only this host's items.
                 self._unknown = error
@@ -173,9 +178,11 @@ class Elsewhere(Generic[V]):
             parts[host] = outcome(partial(parsed, reply, self._view))
         views_by_host, missing = settled(parts, self._peers.host)
         views = [view for part in views_by_host.values() for view in part]
+        if len(parts) - len(missing) > 1:
+            views = summed(views)
         if self._unknown is not None:
             missing["*"] = self._unknown.message
-        return summed(views), missing
+        return views, missing
 
 
 def located(views: Sequence[V], host: str) -> Sequence[V]:
@@ -229,13 +236,16 @@ def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[st
 
 
 def summed(views: list[V]) -> list[V]:
-    """Merge the items that several hosts report for the same object by adding up their counters."""
+    """Add up the counters that the hosts report for each object. The totals have no host name."""
     if not views or not isinstance(views[0], Counted):
         return views
     totals: dict[tuple[object, ...], V] = {}
     for view in views:
         key = tuple(getattr(view, name) for name in view.identity)  # type: ignore[attr-defined]
-        totals[key] = totals[key].plus(view) if key in totals else view  # type: ignore[attr-defined]
+        if key in totals:
+            totals[key] = totals[key].plus(view)  # type: ignore[attr-defined]
+        else:
+            totals[key] = view.model_copy(update={"host": ""})
     return list(totals.values())
 
 

@@ -20,7 +20,7 @@ from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep
 from vswitchctl.api.dependencies import in_thread as thread
-from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, Elsewhere, unreachable
+from vswitchctl.api.fan_out import MERGED_HEADER, UNREACHABLE_HEADER_SCHEMA, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
@@ -290,7 +290,8 @@ def _build_list_reply(
     items = [
         item for item in views if all(_matches_filter(item, name, value) for name, value in chosen.items())
     ]
-    if not items and "topology" in chosen:
+    # This check loads the whole database, so only the host that merges the lists runs it.
+    if not items and "topology" in chosen and MERGED_HEADER not in request.headers:
         inventory = tenant or request.app.state.host.inventory
         # Raise NotFound for an unknown topology, because an empty list would be misleading.
         inventory.stored(chosen["topology"])

@@ -258,8 +258,33 @@ def test_what_is_no_address_for_others(text: str) -> None:
         peer_address(text)
 
 
-def test_other_hosts_add_their_acl_counters_without_the_whole_database(two: Two) -> None:
+@pytest.mark.parametrize("path", ["/acls", "/topologies/l/acls"])
+def test_other_hosts_add_their_acl_counters_without_the_whole_database(two: Two, path: str) -> None:
     http, _, here, there = two
     here.rule_views, there.rule_views = (rule(1, 3),), (rule(1, 4),)
+    here.stored = there.stored = lambda name: None
     del there.acl_counters, here.local_acl_counters
-    assert [view["packets"] for view in http.get("/acls").json()] == [7]
+    assert [view["packets"] for view in http.get(path).json()] == [7]
+
+
+@pytest.mark.parametrize("host", ["hv1", "hv2"])
+def test_the_acl_list_of_one_host_covers_all_topologies(two: Two, host: str) -> None:
+    http, _, here, there = two
+    here.rule_views = there.rule_views = (rule(1, 0),)
+    del here.local_acl_counters, there.local_acl_counters
+    assert [view["number"] for view in http.get(f"/acls?host={host}").json()] == [1]
+
+
+def test_a_total_has_no_host_name_even_if_only_one_host_has_the_rule(two: Two) -> None:
+    http, _, here, there = two
+    here.rule_views, there.rule_views = (rule(1, 3), rule(2, 1)), (rule(2, 4),)
+    totals = [(view["host"], view["number"], view["packets"]) for view in http.get("/acls").json()]
+    assert totals == [("", 1, 3), ("", 2, 5)]
+
+
+def test_only_the_merging_host_looks_up_the_topology_of_an_empty_list(two: Two) -> None:
+    http, _, _, there = two
+    lookups: list[str] = []
+    there.stored = lookups.append
+    assert http.get("/acls?topology=unknown").status_code == 404
+    assert lookups == []

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import Query
+from fastapi import Depends, Query, Request
 
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
-from vswitchctl.api.fan_out import EverywhereDep
+from vswitchctl.api.fan_out import MERGED_HEADER
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.features.acl.views import AclCounterService
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 MAX_LOG_WAIT = 5.0
@@ -34,12 +35,19 @@ Wait = Annotated[
 router = noun_router("acls")
 
 
+async def _select_counters(request: Request, host: HostDep) -> AclCounterService:
+    """Avoid loading the whole database if this host only adds its counters to another host's list."""
+    return host.local_acl_counters if MERGED_HEADER in request.headers else host.acl_counters
+
+
+CountersDep = Annotated[AclCounterService, Depends(_select_counters)]
+
+
 @router.get("/acls")
 @access(tenants=True)
-def acls(host: HostDep, everywhere: EverywhereDep) -> tuple[AclRuleView, ...]:
+def acls(counters: CountersDep) -> tuple[AclRuleView, ...]:
     """List the ACL rules of all topologies, with their hit counters."""
-    # A host that only adds its counters must not load the topologies of all other hosts.
-    return (host.acl_counters if everywhere else host.local_acl_counters).rules()
+    return counters.rules()
 
 
 @router.get("/acls/log")
@@ -56,6 +64,6 @@ async def acl_log(
 
 @router.get("/topologies/{name}/acls", operation_id="list_topology_acls")
 @access(tenants=True)
-def topology_acls(name: str, host: HostDep) -> tuple[AclRuleView, ...]:
+def topology_acls(name: str, counters: CountersDep) -> tuple[AclRuleView, ...]:
     """List the ACL rules of one topology, with their hit counters."""
-    return host.acl_counters.rules(name)
+    return counters.rules(name)
