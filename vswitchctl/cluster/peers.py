@@ -272,11 +272,20 @@ class Transport(httpx.BaseTransport):
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send an HTTP request. Raise httpx.TransportError if the connection fails.
 
-        Small and large requests use separate connection pools.
+        A GET request is repeated once if the server closes the connection without a reply.
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
         key = request.url.netloc, is_small
         pool = self._pools.get(key) or self._pools.setdefault(key, self._create_pool(is_small))
+        start = time.monotonic()
+        try:
+            return pool.handle_request(request)
+        except httpx.TransportError as error:
+            # With TLS, the kernel's timeout for a dead host also looks like a closed connection.
+            may_be_dead = time.monotonic() - start >= DEAD_HOST_TIMEOUT
+            if request.method != "GET" or may_be_dead or not _was_closed_by_server(error):
+                raise
+        # A healthy server may close an idle connection just as a request is sent (RFC 9112 section 9.5).
         return pool.handle_request(request)
 
     def _create_pool(self, is_small: bool) -> httpx.HTTPTransport:
@@ -287,6 +296,11 @@ class Transport(httpx.BaseTransport):
     def close(self) -> None:
         for pool in list(self._pools.values()):
             pool.close()
+
+
+def _was_closed_by_server(error: httpx.TransportError) -> bool:
+    was_reset = find_cause(error, ConnectionResetError) is not None
+    return was_reset or isinstance(error, httpx.RemoteProtocolError)
 
 
 def _unreachable_error(host: str, address: str, error: httpx.TransportError) -> Unreachable:
