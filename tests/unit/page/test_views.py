@@ -259,6 +259,22 @@ def test_the_header_does_not_look_fine_while_the_health_is_unknown(healthy_page:
     expect(page.locator("#health.neutral")).to_contain_text("too old to report health")
 
 
+def test_a_view_says_that_some_of_its_data_is_still_loading(open_ui) -> None:
+    page = open_ui()
+    held_requests = []
+
+    def hold(route):
+        held_requests.append(route)
+
+    page.route(f"**/topologies/{NAME}", hold)
+    show(page, "networks")
+    expect(rows(page, "Networks").first).to_be_visible()
+    notice = page.get_by_text("Some data of this view is still loading.")
+    expect(notice).to_be_visible()
+    held_requests[0].continue_()
+    expect(notice).to_be_hidden()
+
+
 def test_a_timeout_is_explained(healthy_page: Page) -> None:
     healthy_page.evaluate("() => { AbortSignal.timeout = AbortSignal.timeout.bind(AbortSignal, 0) }")
     expect(healthy_page.locator("#health.bad")).to_contain_text("unknown: the daemon did not reply in time")

@@ -44,9 +44,10 @@ function DataWarnings() {
   const error = resources.map((resource) => resource.error.value).find(Boolean);
   const missingHosts = resources.map((resource) => resource.missingHosts.value).find(Boolean);
   if (error) return <Notice tone="bad">This view may be outdated or incomplete: {error}</Notice>;
-  return missingHosts ? (
-    <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice>
-  ) : null;
+  if (missingHosts)
+    return <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice>;
+  const isLate = resources.some((resource) => resource.isLate.value);
+  return isLate ? <Notice tone="info">Some data of this view is still loading.</Notice> : null;
 }
 
 function Shell() {

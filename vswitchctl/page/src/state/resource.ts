@@ -8,6 +8,7 @@ import { sleep } from "../api/streams";
 /** This timeout is twice the time that the daemon waits for a silent host. */
 const READ_TIMEOUT_MS = 60_000;
 const RETRY_INTERVAL_MS = 3000;
+const LOADING_NOTICE_DELAY_MS = 2500;
 
 /** Data is read at this interval even without an event, because tenants receive no events. */
 export const REFRESH_INTERVAL_MS = 20_000;
@@ -36,6 +37,8 @@ export class Resource<Data> {
   readonly error = signal("");
   /** The names of the hosts that did not contribute to `data`, separated by commas. */
   readonly missingHosts = signal("");
+  /** Whether the first reply takes so long that the user could mistake the view for complete. */
+  readonly isLate = signal(false);
   /** The time of the last successful request. */
   readTime = 0;
 
@@ -70,7 +73,10 @@ export class Resource<Data> {
     clearTimeout(this.#timer);
     this.#isOutdated = false;
     this.#isReading = true;
+    const noticeTimer = setTimeout(() => (this.isLate.value = !this.readTime), LOADING_NOTICE_DELAY_MS);
     await this.#readOnce();
+    clearTimeout(noticeTimer);
+    this.isLate.value = false;
     this.#isReading = false;
     const pause = this.#isOutdated ? 0 : this.error.peek() ? RETRY_INTERVAL_MS : this.interval;
     this.#timer = setTimeout(() => this.reload(), pause);
