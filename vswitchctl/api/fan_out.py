@@ -35,7 +35,10 @@ UNREACHABLE_HEADER_SCHEMA: Final = {
 }
 
 MERGED_HEADER: Final = "Vswitchctl-Merged"
-"""The request header with which a daemon announces that it merges the reply into its own list."""
+"""A daemon sends this header when it requests the other hosts' items to merge them into one list.
+
+A host that receives the header can skip loading the whole database.
+"""
 
 PEER_REPLY_TIMEOUT: Final = scaled(30.0)
 """The timeout in seconds for another host's reply.

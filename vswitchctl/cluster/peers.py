@@ -281,7 +281,8 @@ class Transport(httpx.BaseTransport):
         try:
             return pool.handle_request(request)
         except httpx.TransportError as error:
-            # With TLS, the kernel's timeout for a dead host also looks like a closed connection.
+            # With TLS, a TCP timeout raises the same error as a connection that the server closed.
+            # After DEAD_HOST_TIMEOUT, the host may be dead, so do not repeat the request.
             may_be_dead = time.monotonic() - start >= DEAD_HOST_TIMEOUT
             if request.method != "GET" or may_be_dead or not _was_closed_by_server(error):
                 raise

@@ -269,7 +269,7 @@ def test_a_view_says_that_some_of_its_data_is_still_loading(open_ui) -> None:
     page.route(f"**/topologies/{NAME}", hold)
     show(page, "networks")
     expect(rows(page, "Networks").first).to_be_visible()
-    notice = page.get_by_text("Some data of this view is still loading.")
+    notice = page.get_by_text("Some data in this view is still loading.")
     expect(notice).to_be_visible()
     held_requests[0].continue_()
     expect(notice).to_be_hidden()

@@ -36,7 +36,11 @@ router = noun_router("acls")
 
 
 async def _select_counters(request: Request, host: HostDep) -> AclCounterService:
-    """Avoid loading the whole database if this host only adds its counters to another host's list."""
+    """Return the ACL counter service for this request.
+
+    If another host is collecting the counters of all hosts, return the service that reads only this host's
+    topologies. That service avoids loading the whole database.
+    """
     return host.local_acl_counters if MERGED_HEADER in request.headers else host.acl_counters
 
 

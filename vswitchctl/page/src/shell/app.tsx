@@ -47,7 +47,7 @@ function DataWarnings() {
   if (missingHosts)
     return <Notice tone="warn">This view lacks the data of hosts that do not reply: {missingHosts}.</Notice>;
   const isLate = resources.some((resource) => resource.isLate.value);
-  return isLate ? <Notice tone="info">Some data of this view is still loading.</Notice> : null;
+  return isLate ? <Notice tone="info">Some data in this view is still loading.</Notice> : null;
 }
 
 function Shell() {

@@ -37,7 +37,10 @@ export class Resource<Data> {
   readonly error = signal("");
   /** The names of the hosts that did not contribute to `data`, separated by commas. */
   readonly missingHosts = signal("");
-  /** Whether the first reply takes so long that the user could mistake the view for complete. */
+  /**
+   * Whether no data has loaded yet and the request has been pending for LOADING_NOTICE_DELAY_MS.
+   * The web UI then shows a notice, so that the user knows that the view is incomplete.
+   */
   readonly isLate = signal(false);
   /** The time of the last successful request. */
   readTime = 0;
