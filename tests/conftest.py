@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from vswitchctl.time_scale import TIME_SCALE, scaled
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Browser
 
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = ["tests.support.tiers"]
@@ -46,3 +51,21 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--soak", action="store_true", help="what goes on for long, at its full length")
+
+
+@pytest.fixture
+def short_tmp() -> Iterator[Path]:
+    """A private directory with a path short enough for Unix sockets."""
+    from tests.support.paths import short_directory  # An import above would precede the rewriting of asserts.
+
+    with short_directory() as directory:
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """A Chromium for all tests of a file."""
+    from tests.support.browser import chromium  # Only the tests of the web UI pay for importing Playwright.
+
+    with chromium() as running_browser:
+        yield running_browser

@@ -48,9 +48,9 @@ from usage import cpu_seconds, processes_beside
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.support.daemon.stack import until
 from tests.support.vms.domain import Nic
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, hypervisor
+from tests.support.waiting import until
 
 MAC = "52:54:00:bb:00:01"
 PER_NAMESPACE = 50

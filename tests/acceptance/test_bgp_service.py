@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.documents import block, topology
 from tests.support.installed.checkout import native_release
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.packages import prepared_package
 from tests.support.installed.roots import HYPERVISOR, prepared_root
 from tests.support.scenarios import bgp
+from tests.support.waiting import until
 
 
 def test_the_routes_survive_a_restart_and_return_after_a_reboot(hosts: Hosts) -> None:

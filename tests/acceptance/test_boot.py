@@ -5,7 +5,6 @@ These hosts may have no kernel datapath. tests/kernel/test_boot.py covers what o
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.installed.checkout import native_release
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
@@ -15,6 +14,7 @@ from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC, Rack
 from tests.support.installed.roots import HYPERVISOR, prepared_root
 from tests.support.installed.site import assert_only_echo_is_allowed
 from tests.support.installed.vms import Vm, upload_image
+from tests.support.waiting import until
 from vswitchctl.model.state.host_device import host_port, host_port_peer
 
 HOST, SERVER, VLAN = "192.0.2.1", "10.1.0.250", 101

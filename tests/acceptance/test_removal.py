@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.documents import topology
 from tests.support.installed.checkout import native_release
 from tests.support.installed.host import Host
@@ -15,6 +14,7 @@ from tests.support.installed.hosts import Hosts
 from tests.support.installed.packages import prepared_package
 from tests.support.installed.rack import MANAGEMENT_NIC, Rack
 from tests.support.installed.roots import PLAIN_HOST, prepared_root
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.installed.audit_steps import derive_a_rule_in_audit_mode
 from tests.support.installed.bgp_steps import announce_routes_with_bgp
@@ -47,6 +46,7 @@ from tests.support.installed.site import (
 from tests.support.installed.sockets import assert_echoes, connect, open_socket
 from tests.support.installed.web_ui_steps import load_the_web_ui
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
+from tests.support.waiting import until
 
 
 def install_the_package(site: Site) -> None:

@@ -18,9 +18,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.daemon.servers import crash_and_return
-from tests.support.daemon.stack import Stack, reused, shared, until, until_addressed
+from tests.support.daemon.stack import Stack, reused, shared
 from tests.support.paths import ROOT
+from tests.support.traffic.pings import until_addressed
 from tests.support.traffic.stream import End, Result, streaming
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.alone
 __all__ = ["shared"]

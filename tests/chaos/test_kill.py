@@ -11,12 +11,14 @@ import time
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return
-from tests.support.daemon.stack import Stack, machine, reused, run, shared, until
+from tests.support.daemon.stack import Stack, machine, reused, shared
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.pings import unanswered
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
+from tests.support.waiting import until
 from vswitchctl.topology.load import load
 
 __all__ = ["shared"]

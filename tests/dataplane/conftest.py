@@ -12,16 +12,11 @@ import pytest
 import vswitchctl.intent
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.simulation.policies import document
-from tests.support.switch.instances import (
-    HostNamespace,
-    Ovs,
-    database,
-    host_namespace,
-    open_vswitch,
-    short_directory,
-)
+from tests.support.switch.instances import HostNamespace, Ovs, database, host_namespace, open_vswitch
 from tests.support.switch.netlink_host import Host, netlink_host
+from tests.support.switch.ovs_changes import WatchedDriver
 from tests.support.switch.simulated_switches import Switches
+from tests.support.traffic.linux_lan import Lan
 from vswitchctl.drivers.openflow import OpenFlowDriver
 
 
@@ -96,13 +91,6 @@ def server(request: pytest.FixtureRequest) -> Iterator[IntentServer]:
 
 
 @pytest.fixture
-def short_tmp() -> Iterator[Path]:
-    """A private directory with a path short enough for Unix sockets."""
-    with short_directory() as directory:
-        yield directory
-
-
-@pytest.fixture
 def switches(make_ovs: Callable[..., Ovs]) -> Iterator[Switches]:
     """Bridges without devices, for the endpoints of `tests.support.simulation.policies.document`."""
     made = Switches(make_ovs(dummy=True), list(document(Random(0)).endpoints()))
@@ -110,3 +98,35 @@ def switches(make_ovs: Callable[..., Ovs]) -> Iterator[Switches]:
         yield made
     finally:
         made.close()
+
+
+@pytest.fixture
+def driver(ovs: Ovs) -> Iterator[WatchedDriver]:
+    """An OVSDB driver that is connected to `ovs`."""
+    driver = WatchedDriver(ovs.db)
+    yield driver
+    driver.close()
+
+
+@pytest.fixture
+def make_lan(host_ns: HostNamespace) -> Iterator[Callable[..., Lan]]:
+    """A function that connects namespaces by plain Linux bridges."""
+    with contextlib.ExitStack() as stack:
+
+        def make(**bridge: str) -> Lan:
+            lan = Lan()
+            stack.callback(lan.remove)
+            lan.wire(host_ns, bridge)
+            return lan
+
+        yield make
+
+
+@pytest.fixture
+def web(host: Host) -> str:
+    """The name of a namespace that has a route, and a link to the Linux bridge lan0."""
+    name = host.namespace(("10.8.0.0/16", "10.1.0.1"))
+    host.bridge("lan0")
+    host.link("web", name, "10.1.0.11/24", master="lan0")
+    host.reconcile()
+    return name

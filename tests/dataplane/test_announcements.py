@@ -6,7 +6,7 @@ import re
 
 from openflow_apps.switching.learning import announcement
 from tests.support.switch.two_switches import Switch, site, topology
-from tests.support.traffic.silent_ends import until
+from tests.support.waiting import until
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.intent.allocation import allocate_tags
 

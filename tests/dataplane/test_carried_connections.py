@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from tests.support.switch.two_switches import MACHINE, PEER, Site, Switch, site
-from tests.support.traffic.silent_ends import SECONDS, Stream, opened, until
+from tests.support.traffic.silent_ends import SECONDS, Stream, opened
+from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.select import count_unrenewed, find_missing_connections, select_transferable
 
 CLOSED: list[dict[str, Any]] = [

@@ -6,19 +6,19 @@ import contextlib
 import json
 import socket
 import ssl
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.database import cluster_hosts
 from tests.support.database.authorities import Authority
 from tests.support.database.clients import SECONDS, Client, lans
 from tests.support.database.cluster_hosts import Host, Site, hosts
 from tests.support.samples.migration_records import record
-from tests.support.switch.instances import run
+from tests.support.waiting import until
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable
@@ -81,9 +81,9 @@ def test_a_report_that_is_lost_is_written_again(site: Site, tmp_path: Path) -> N
             reporter.report("l", 1, status, "")
         where = [["host", "==", "hv9"]]
         for _ in range(3):
-            until(lambda: '"in-sync"' in select(first, where))
+            until(lambda: '"in-sync"' in select(first, where), "the report is stored")
             transact(first, {"op": "delete", "table": "Applied", "where": where})
-        until(lambda: '"in-sync"' in select(first, where))
+        until(lambda: '"in-sync"' in select(first, where), "the report is stored again")
         operator.delete("l")
         assert "in-sync" not in select(first, where)
 
@@ -94,13 +94,6 @@ def select(host: Host, where: list[list[str]]) -> str:
 
 def transact(host: Host, operation: dict[str, Any]) -> str:
     return run("ovsdb-client", "transact", host.remote, json.dumps(["vswitchctl", operation]))
-
-
-def until(there: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not there():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def test_a_report_by_another_hosts_certificate_is_refused(site: Site, tmp_path: Path) -> None:
@@ -238,7 +231,7 @@ def test_certificates_are_taken_up_whenever_the_server_looks_at_the_files(site: 
 def until_shown(member: Host, pki: Path) -> None:
     """Until the gate shows the certificate that is in its file now."""
     there = ssl.PEM_cert_to_DER_cert((member.settings.pki_dir / "host.crt").read_text())
-    until(lambda: shown(member, pki) == there)
+    until(lambda: shown(member, pki) == there, "the gate shows the new certificate")
 
 
 def shown(member: Host, pki: Path) -> bytes | None:

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
+from tests.support.waiting import until
 from vswitchctl.cluster.faults import Fault, faults
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.diagnostics.doctor.collect import database_facts

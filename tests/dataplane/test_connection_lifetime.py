@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, find_missing_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.support.switch.instances import Ovs
-from tests.support.traffic.silent_ends import until
+from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.bulk_packing import UNSUPPORTED_PROTOCOL
 from vswitchctl.drivers.conntrack.packets import BOTH_NAT
 from vswitchctl.drivers.conntrack.select import (

@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 import queue
-import time
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 from tests.support.switch.instances import Ovs
+from tests.support.waiting import until
 from vswitchctl.daemon.switch import Switch
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(20)
-
-
-def until(true: Callable[[], object]) -> None:
-    end = time.monotonic() + SECONDS
-    while not true():
-        assert time.monotonic() < end
-        time.sleep(0.02)
 
 
 def test_own_flows_are_read_and_later_changes_noticed(make_ovs: Callable[..., Ovs], tmp_path: Path) -> None:
@@ -31,10 +24,10 @@ def test_own_flows_are_read_and_later_changes_noticed(make_ovs: Callable[..., Ov
     ovs.ofctl("add-flow", "own", "table=3,actions=drop")
     settings = Settings(run_dir=tmp_path, state_dir=tmp_path, ovs_remote=ovs.db)
     with closing(Switch(settings)) as switch:
-        until(lambda: switch.openflow.connected("own"))
+        until(lambda: switch.openflow.connected("own"), "the OpenFlow session is open")
         assert len(switch.replica.flows("own").foreign) == 1
         ovs.ofctl("add-flow", "own", "table=4,actions=drop")
-        until(switch.replica.dirty)
+        until(switch.replica.dirty, "the new flow is noticed")
 
         changes = queue.Queue[str | None]()
         switch.hand_over(changes.put)
@@ -52,7 +45,7 @@ def test_a_clean_up_reads_no_flows(make_ovs: Callable[..., Ovs], tmp_path: Path)
     ovs.vsctl("add-br", "own", "--", "set", "bridge", "own", "external_ids:vswitchctl=net/nodes/own")
     settings = Settings(run_dir=tmp_path, state_dir=tmp_path, ovs_remote=ovs.db)
     with closing(Switch(settings, served=False)) as switch:
-        until(lambda: switch.ovs.connected)
+        until(lambda: switch.ovs.connected, "the database is connected")
         changes = queue.Queue[str | None]()
         switch.hand_over(changes.put)
         ovs.vsctl("add-br", "other")

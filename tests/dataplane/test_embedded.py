@@ -15,8 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE
-from tests.support.switch.instances import HostNamespace, Ovs, database, run, wait_exit
+from tests.support.commands import run
+from tests.support.switch.instances import HostNamespace, Ovs, database, wait_exit
+from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
 from vswitchctl.drivers.processes.restart_log import RestartLog

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
 import pytest
 
-from tests.support.database.clients import SECONDS, Client, Open, connect
+from tests.support.database.clients import Client, Open, connect
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.migration_records import record
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reporter import Reporter
@@ -74,10 +74,7 @@ def test_a_host_that_still_runs_says_anew_that_it_is_there(connect: Open) -> Non
 
 
 def until_known(client: Client, host: str) -> None:
-    deadline = time.monotonic() + SECONDS
-    while host not in client.hosts():
-        assert time.monotonic() < deadline, f"{host} never came"
-        time.sleep(0.01)
+    until(lambda: host in client.hosts(), f"{host} is known")
 
 
 def test_what_a_host_may_write_is_what_goes_with_it() -> None:

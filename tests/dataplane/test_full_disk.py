@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.commands import run
 from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
-from tests.support.switch.instances import run
+from tests.support.waiting import until
 from vswitchctl.cluster.faults import faults
 from vswitchctl.drivers.processes.member_file import read_topology_names
 from vswitchctl.errors import Unreachable, UserError

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.database.clients import Open, connect
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.moving_vm import NIC, topology
+from tests.support.waiting import until
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.migrated_vms import Arrival, Move

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.database.clients import connect, lans
+from tests.support.waiting import until
 from vswitchctl.drivers.ovsdb.transaction import GRACE_TIMEOUT, MAX_TIMEOUT_FACTOR
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.connection import PROBE_INTERVAL_MS

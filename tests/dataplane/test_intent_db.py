@@ -6,7 +6,6 @@ import contextlib
 import json
 import os
 import resource
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -21,6 +20,7 @@ from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from tests.support.switch.instances import SCHEMA_DIR
+from tests.support.waiting import until
 from vswitchctl.errors import Conflict, InvalidTopology, NotFound, Unreachable
 from vswitchctl.intent.connection import ENTITIES_PER_SECOND
 from vswitchctl.intent.database import IntentDatabase
@@ -755,10 +755,8 @@ def test_a_server_that_went_away(connect: Open, server: IntentServer) -> None:
     db = connect(timeout=3)
     assert list(db.read()) == ["l"]
     server.kill()
-    deadline = time.monotonic() + SECONDS
-    while db.connected:  # until it notices, a write that changes nothing needs no server
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    # Until the client notices, a write that changes nothing needs no server.
+    until(lambda: not db.connected, "the client has noticed")
     for call in calls(db)[:2]:
         with pytest.raises(Unreachable, match="no server responds at that address"):
             call()

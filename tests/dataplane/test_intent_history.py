@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -14,11 +13,11 @@ from threading import Barrier
 import pytest
 from hypothesis import HealthCheck, given, settings
 
+from tests.support.commands import run
 from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, lans, rich
-from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.database.intent_server import IntentServer, intent_server, unclustered_server
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
-from tests.support.switch.instances import run
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
@@ -32,10 +31,7 @@ from vswitchctl.topology.change_set import document_change_set
 __all__ = ["connect"]
 
 
-@pytest.fixture
-def server() -> Iterator[IntentServer]:
-    with intent_server() as running:
-        yield running
+server = unclustered_server
 
 
 def numbers(db: Client, name: str) -> list[int]:

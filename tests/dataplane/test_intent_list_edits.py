@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from tests.support.daemon.stack import until
 from tests.support.database.clients import connect, lans
+from tests.support.waiting import until
 
 __all__ = ["connect"]
 

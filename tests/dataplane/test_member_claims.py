@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.commands import run
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client
 from tests.support.database.cluster_hosts import Site
 from tests.support.database.member_hosts import DOMAIN, MAC, MemberHost
-from tests.support.switch.instances import run
+from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.features.recovery.dead_hosts import Verdict

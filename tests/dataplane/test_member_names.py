@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE, until
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.topology.load import load_text

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE
 from tests.support.database.clients import policy_write
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
 from vswitchctl.features.libvirt_networks.membership import Membership
@@ -73,7 +72,7 @@ def test_each_nic_gets_an_address_of_its_own(hosts: tuple[IntentDatabase, Intent
     for thread in threads:
         thread.join()
     for database in hosts:
-        until(lambda database=database: len(database.read()["site"].members) == 16)
+        until(lambda database=database: len(database.read()["site"].members) == 16, "all rows have arrived")
         stored = database.read()["site"]
         ends = stored.topology.endpoints()
         assert len({end.ip for end in ends.values()}) == 16
@@ -101,7 +100,7 @@ def test_a_member_follows_the_dhcp_settings_of_its_port_group(
             database.wait_until(
                 lambda stored, wanted=topology: bool(stored and stored.declared == wanted), "site"
             )
-            until(lambda database=database: database.read()["site"].members)
+            until(lambda database=database: database.read()["site"].members, "a row has arrived")
             stored = database.read()["site"]
             services = compile_services(stored.topology, (ServicePlace("web", "br1", "dhcp"),))
             assert services["dhcp"].reservations.endswith(f",{lease_time or 'vm1.web.internal'}\n")
@@ -144,9 +143,9 @@ def test_a_clone_takes_nothing_from_the_machine_that_was_there(
     other.write(site(), {})
     other.report_members([nic(1)])
     one.wait_until(lambda stored: stored is not None, "site")
-    until(lambda: one.read()["site"].members)
+    until(lambda: one.read()["site"].members, "the first row has arrived")
     one.report_members([nic(1)._replace(domain="clone")])
-    until(lambda: len(other.read()["site"].members) == 2)
+    until(lambda: len(other.read()["site"].members) == 2, "both rows have arrived")
     stored = other.read()["site"]
     assert stored.topology.nodes["vm1"].domain == "uuid-1"
     assert "give the NIC another MAC address" in stored.refused["nodes/vm1-shop"]
@@ -167,26 +166,26 @@ def test_a_machine_has_its_network_where_it_is_started(
         return (node.host, next(iter(node.interfaces.values())).ip) if isinstance(node, Vm) else (None, ())
 
     first.look(active=True)
-    until(lambda: place()[0] == "hv1")
+    until(lambda: place()[0] == "hv1", "the VM is on hv1")
     address = place()[1]
     second.look(active=False)
     assert place() == ("hv1", address)
 
     first.look(active=False)
     second.look(active=True)
-    until(lambda: len(one.read()["site"].members) == 2)
+    until(lambda: len(one.read()["site"].members) == 2, "both rows have arrived")
     first.look(active=False)
-    until(lambda: place() == ("hv2", address))
+    until(lambda: place() == ("hv2", address), "the VM is on hv2")
 
     first.look(active=True)  # and hv2, which has had a power cut, reports nothing any more
-    until(lambda: len(other.read()["site"].members) == 2)
+    until(lambda: len(other.read()["site"].members) == 2, "both rows have arrived")
     first.look(active=True)
     assert place() == ("hv2", address)
     arrival = Arrival("hv1", "site", "vm1", ported=False, running=True)
     one.report_guests([], [arrival])
     assert one.reassign_vm(arrival, "hv2")
     first.look(active=True)
-    until(lambda: place() == ("hv1", address))
+    until(lambda: place() == ("hv1", address), "the VM is back on hv1")
 
 
 @pytest.mark.parametrize("undefined", [False, True])
@@ -200,11 +199,13 @@ def test_the_report_on_a_machine_that_has_migrated_waits_for_its_hand_over(
     first, second = Here("hv1", one), Here("hv2", other)
     gone = first.undefine if undefined else partial(first.look, active=False)
     first.look(active=True)
-    until(lambda: other.read()["site"].members)
+    until(lambda: other.read()["site"].members, "the first row has arrived")
     first.migrated = True
     gone()
     second.look(active=True)
-    until(lambda: "hv2" in {member.host for member in one.read()["site"].members})
+    until(
+        lambda: "hv2" in {member.host for member in one.read()["site"].members}, "the row of hv2 has arrived"
+    )
     gone()
     assert {member.host for member in one.read()["site"].members} == {"hv1", "hv2"}
     monkeypatch.setattr("vswitchctl.features.libvirt_networks.membership.SETTLED", 0.0)
@@ -234,13 +235,6 @@ class Here(Membership):
 
     def has_left(self, uuid: str) -> bool:
         return self.migrated
-
-
-def until(reached: Callable[[], object]) -> None:
-    end = time.monotonic() + 60
-    while not reached():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 def addresses(database: IntentDatabase, topology: Topology | None = None) -> dict[str, tuple[str, ...]]:

@@ -8,8 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.switch.instances import run, unique
-from tests.support.switch.netlink_host import NAMES, NETNS, Host, until
+from tests.support.commands import run
+from tests.support.switch.instances import unique
+from tests.support.switch.netlink_host import NAMES, NETNS, Host
+from tests.support.waiting import until
 from vswitchctl.drivers.netlink import message
 
 

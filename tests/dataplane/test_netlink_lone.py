@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.switch.instances import run
+from tests.support.commands import run
 from tests.support.switch.netlink_host import Host
 
 ROUTES = (

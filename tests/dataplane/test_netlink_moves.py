@@ -13,8 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.switch.instances import run, unique
-from tests.support.switch.netlink_host import NAMES, PATIENCE, Host
+from tests.support.commands import run
+from tests.support.switch.instances import unique
+from tests.support.switch.netlink_host import NAMES, Host
+from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.requests import DELETION_GROUPS

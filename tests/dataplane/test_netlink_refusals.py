@@ -11,22 +11,14 @@ from collections.abc import Sequence
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.paths import ROOT
-from tests.support.switch.instances import run, unique
-from tests.support.switch.netlink_host import NAMES, NETNS, Host, until
+from tests.support.switch.instances import unique
+from tests.support.switch.netlink_host import NAMES, NETNS, Host
+from tests.support.waiting import until
 from vswitchctl.drivers.netlink import message
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import Owner, VethEnd, VethSpec
-
-
-@pytest.fixture
-def web(host: Host) -> str:
-    name = host.namespace(("10.8.0.0/16", "10.1.0.1"))
-    host.bridge("lan0")
-    host.link("web", name, "10.1.0.11/24", master="lan0")
-    host.reconcile()
-    return name
-
 
 # -- what is not ours ------------------------------------------------------------------------------------
 

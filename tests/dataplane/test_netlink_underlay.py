@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host, until
+from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host
+from tests.support.waiting import until
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import NetlinkState, OvsState, RouteSpec, UnderlaySpec

@@ -11,19 +11,11 @@ from random import Random
 
 import pytest
 
-from tests.support.switch.instances import run, unique
-from tests.support.switch.netlink_host import NAMES, NETNS, PATIENCE, Host, netlink_host, until
+from tests.support.commands import run
+from tests.support.switch.instances import unique
+from tests.support.switch.netlink_host import NAMES, NETNS, Host, netlink_host
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.netlink import channel
-
-
-@pytest.fixture
-def web(host: Host) -> str:
-    name = host.namespace(("10.8.0.0/16", "10.1.0.1"))
-    host.bridge("lan0")
-    host.link("web", name, "10.1.0.11/24", master="lan0")
-    host.reconcile()
-    return name
-
 
 # -- events ----------------------------------------------------------------------------------------------
 

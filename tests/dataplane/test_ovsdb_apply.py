@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, database, run
+from tests.support.commands import run
+from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, database
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.state.resources import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
@@ -20,13 +21,6 @@ from vswitchctl.reconcile.device_diff import difference
 pytestmark = pytest.mark.default
 
 WAIT = 60.0
-
-
-@pytest.fixture
-def driver(ovs: Ovs) -> Iterator[WatchedDriver]:
-    driver = WatchedDriver(ovs.db)
-    yield driver
-    driver.close()
 
 
 def veths(host: HostNamespace, *names: str) -> None:

@@ -6,13 +6,13 @@ import json
 import socket
 import struct
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from ovs.db.types import Type
 
-from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, run
+from tests.support.commands import run
+from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, port
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA, TIMEOUTS_SCHEMA
@@ -20,13 +20,6 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.resources import PortKey
 
 WAIT = 60.0
-
-
-@pytest.fixture
-def driver(ovs: Ovs) -> Iterator[WatchedDriver]:
-    driver = WatchedDriver(ovs.db)
-    yield driver
-    driver.close()
 
 
 def await_contact(driver: WatchedDriver, there: bool) -> None:

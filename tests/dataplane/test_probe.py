@@ -2,29 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
-from tests.support.switch.instances import HostNamespace, run
+from tests.support.commands import run
+from tests.support.switch.instances import HostNamespace
 from tests.support.traffic.linux_lan import Lan
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
 from vswitchctl.errors import UserError
-
-
-@pytest.fixture
-def make_lan(host_ns: HostNamespace) -> Iterator[Callable[..., Lan]]:
-    with contextlib.ExitStack() as stack:
-
-        def make(**bridge: str) -> Lan:
-            lan = Lan()
-            stack.callback(lan.remove)
-            lan.wire(host_ns, bridge)
-            return lan
-
-        yield make
 
 
 def test_two_networks_with_the_same_addresses_are_told_apart(make_lan: Callable[..., Lan]) -> None:

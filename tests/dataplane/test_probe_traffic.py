@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.switch.instances import HostNamespace, run
+from tests.support.commands import run
 from tests.support.traffic.linux_lan import Lan
 from vswitchctl.diagnostics.verification.probe_traffic import (
     ProbeReplies,
@@ -25,19 +24,6 @@ KINDS = (
     *(Traffic("tcp 80", version, TCP, 80, ((80, 80),)) for version in (4, 6)),
     *(Traffic("udp 53", version, UDP, 53, ((53, 53),)) for version in (4, 6)),
 )
-
-
-@pytest.fixture
-def make_lan(host_ns: HostNamespace) -> Iterator[Callable[..., Lan]]:
-    with contextlib.ExitStack() as stack:
-
-        def make(**bridge: str) -> Lan:
-            lan = Lan()
-            stack.callback(lan.remove)
-            lan.wire(host_ns, bridge)
-            return lan
-
-        yield make
 
 
 def probed(

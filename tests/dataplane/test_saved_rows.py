@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.database.clients import Open, acl, connect, fine, lans, rich
 from tests.support.database.intent_server import IntentServer
+from tests.support.waiting import until
 from vswitchctl.errors import ApplyError, Unreachable
 from vswitchctl.intent.saved_rows import RowFile
 

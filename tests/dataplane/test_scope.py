@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.database.intent_server import IntentServer
+from tests.support.waiting import until
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.database.intent_server import IntentServer
-from tests.support.switch.instances import run
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase

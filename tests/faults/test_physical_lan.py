@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.labs import Lab
 from tests.support.lab.switch_ports import drop_everything, drop_vlan, on_switch, pass_everything
 from tests.support.scenarios.bonds import LAG
+from tests.support.waiting import until
 from vswitchctl.diagnostics.health.monitor import CACHE_INTERVAL
 
 pytestmark = pytest.mark.alone
@@ -49,14 +49,11 @@ def lab(tmp_path_factory):
     lab = Lab(Path(__file__).with_name("lan.yaml"))
     bonded = tmp_path_factory.mktemp("bond") / "bonded.yaml"
     bonded.write_text(BONDED)
-    try:
-        lab.up()
+    with lab.running():
         lab.run("hv1", "sh", "-ec", SWITCH_WITH_LACP)
         lab.run("hv1", "vswitchctl", "apply", str(bonded), "--yes")
         assert read_status(lab)["problems"] == [], "a bond that is still negotiating is not a fault"
         yield lab
-    finally:
-        lab.down()
 
 
 def pings(source, address):

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.alone
 
@@ -16,12 +16,8 @@ SUPERVISOR = "vswitchctl.drivers.processes.supervisor_process"
 
 @pytest.fixture(scope="module")
 def lab():
-    lab = Lab(TOPOLOGIES / "three-hosts.yaml")
-    try:
-        lab.up()
+    with Lab(TOPOLOGIES / "three-hosts.yaml").running() as lab:
         yield lab
-    finally:
-        lab.down()
 
 
 def reaches_hv3(lab):

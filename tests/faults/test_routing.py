@@ -4,10 +4,10 @@ import sys
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: edge
@@ -62,17 +62,13 @@ for port in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
 def lab(tmp_path_factory):
     file = tmp_path_factory.mktemp("faults") / "edge.yaml"
     file.write_text(TOPOLOGY)
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         site = Site(lab)
         site.start()
         site.machine("router4", 104, "198.51.100.1/24", f"{OUTSIDE_IPV4}/32")
         site.machine("router6", 101, "fd00:1::254/64", f"{OUTSIDE_IPV6}/128")
         site.run("ip", "netns", "exec", "router4", "sysctl", "-qw", "net.ipv4.icmp_ratemask=0")
         yield lab
-    finally:
-        lab.down()
 
 
 def pings(address):

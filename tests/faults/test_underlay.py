@@ -4,11 +4,11 @@ from socket import IPPROTO_ICMP, IPPROTO_UDP
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.labs import Lab
 from tests.support.lab.switch_ports import drop_ip_protocol, on_switch, pass_everything
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.alone
 
@@ -17,16 +17,12 @@ PORT_OF_HV3 = "link3"
 
 @pytest.fixture(scope="module")
 def lab():
-    lab = Lab(TOPOLOGIES / "three-hosts.yaml")
-    try:
-        lab.up()
+    with Lab(TOPOLOGIES / "three-hosts.yaml").running() as lab:
         assert read_status(lab)["problems"] == [], "a tunnel that is starting is not a fault"
         # This host must measure the MTU with a raw socket.
         lab.run("hv1", "sysctl", "-qw", "net.ipv4.ping_group_range=1 0")
         until(lambda: all_tunnels_work(lab), "BFD is up")
         yield lab
-    finally:
-        lab.down()
 
 
 def all_tunnels_work(lab):

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: shop

@@ -10,7 +10,9 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import until_pinged
 
 pytestmark = pytest.mark.zones
 

@@ -6,9 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, until, until_pinged
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.bonds import DEVICES, LAG, bonded, members, pull
 from tests.support.switch.rack_switch import OUTSIDE, rack_switch
+from tests.support.traffic.pings import until_pinged
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(("mode", "there"), [("balance-tcp", LAG), ("active-backup", ())])

@@ -8,9 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, ping, pings, run, until, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.scenarios.outsiders import outsider, reaches
+from tests.support.traffic.pings import ping, pings, until_pinged
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.supervisor_process import stop_supervisor
 from vswitchctl.settings import Settings

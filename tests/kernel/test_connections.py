@@ -6,9 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import WEB, apply_lan, ask, process, server, zones_of
 from tests.support.scenarios.reject import example
+from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.select import select_transferable
 from vswitchctl.time_scale import scaled

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import VNI, encrypted_site
 from tests.support.traffic import frames
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.encryption import inner_address
 
@@ -31,14 +31,10 @@ SO_RCVBUFFORCE = 33
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     file = tmp_path_factory.mktemp("encryption") / "site.json"
     file.write_text(json.dumps(encrypted_site()))
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {"system"}
         until(lambda: pings(lab), "the tunnel works")
         yield lab
-    finally:
-        lab.down()
 
 
 def apply(lab: Lab, document: dict[str, Any]) -> None:

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 
 pytestmark = pytest.mark.default
 

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.waiting import until
 
 FILE = """
 name: rates

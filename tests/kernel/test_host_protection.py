@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 
-from tests.support.daemon.stack import run, until, until_pinged
+from tests.support.commands import run
 from tests.support.scenarios.host_protection import (
     TOPOLOGY,
     apply_topology,
     filtered_devices,
     reaching_the_host,
 )
+from tests.support.traffic.pings import until_pinged
+from tests.support.waiting import until
 
 
 def kernel_ports():

@@ -11,8 +11,10 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider, reaches
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 FILE = """

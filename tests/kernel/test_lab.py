@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import permutations
 
 from tests.support.api.rest import rest
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 
@@ -54,8 +54,7 @@ def keeps_its_address(lab: Lab) -> None:
 def test_three_hosts_exchange_packets_of_full_size_through_their_tunnels() -> None:
     lab = Lab(TOPOLOGIES / "three-hosts.yaml")
     patience = f"{scaled(2):.0f}"
-    try:
-        lab.up()
+    with lab.running():
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {"system"}
         for (host, (namespace, _)), (_, (_, address)) in permutations(HOSTS.items(), 2):
             ping = (
@@ -77,5 +76,3 @@ def test_three_hosts_exchange_packets_of_full_size_through_their_tunnels() -> No
                 lambda host=host, ping=(*ping, address): lab.succeeds(host, *ping), f"{namespace} {address}"
             )  # type: ignore[misc]
         keeps_its_address(lab)
-    finally:
-        lab.down()

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import encrypted_site
 from tests.support.scenarios.migrating_capture import MOVER, assert_capture_follows_two_migrations
@@ -18,6 +17,7 @@ from tests.support.traffic.captures import (
     ECHO_REPLY,
     ECHO_REQUEST,
 )
+from tests.support.waiting import until
 
 FULL_SIZE = 1450 - 28
 """The ICMP payload that fills the MTU of the tunnel."""
@@ -33,13 +33,9 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
     nodes["mover"]["interfaces"]["eth0"]["mirror"] = {"to": "ids:eth0"}
     file = tmp_path / "site.json"
     file.write_text(json.dumps(document))
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {"system"}
         yield lab
-    finally:
-        lab.down()
 
 
 def assert_every_packet_is_copied(lab: Lab) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.lab.lab import labs
 
@@ -47,8 +47,7 @@ def test_the_cluster_forms_again_through_a_restored_uplink(tmp_path: Path) -> No
         return "inet " in lab.output("hv1", "ip", "address", "show", "mgmt0-host")
 
     lab.file.write_text(TOPOLOGY)
-    try:
-        lab.up()
+    with lab.running():
         apply(SHARED)
         wait_for_reply("10.1.0.3")
         saved = RowFile(lab.machine("hv1").directory / "var/lib/vswitchctl/intent.db.saved")
@@ -66,5 +65,3 @@ def test_the_cluster_forms_again_through_a_restored_uplink(tmp_path: Path) -> No
         until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are back")
         apply(SHARED.replace("10.1.0.3", "10.1.0.4"))
         wait_for_reply("10.1.0.4")
-    finally:
-        lab.down()

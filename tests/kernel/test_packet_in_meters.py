@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, ping, until
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import ping
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: punts

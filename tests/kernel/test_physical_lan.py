@@ -7,7 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until, until_addressed, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import until_addressed, until_pinged
+from tests.support.waiting import until
 from vswitchctl.topology.load import load
 
 TOPOLOGY = """

@@ -11,9 +11,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.path_mtu import DESK, GATEWAY, VERSIONS, learns_path_mtu
-from tests.support.traffic.pings import unanswered
+from tests.support.traffic.pings import pings, unanswered, until_addressed
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: site

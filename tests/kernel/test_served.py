@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.dhcp import answer, leased
 from tests.support.scenarios.service_isolation import (
     VICTIM,
@@ -16,6 +17,8 @@ from tests.support.scenarios.service_isolation import (
     send_to_service,
 )
 from tests.support.traffic.dhcp_clients import Dhcp6Client, lease_ipv4
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.default
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 PAIRS = {
@@ -20,8 +22,7 @@ def test_three_hosts_on_a_lan_route_and_outlive_a_power_cut() -> None:
     lab = Lab(TOPOLOGIES / "site.yaml")
     site = Site(lab)
     patience = f"{scaled(2):.0f}"
-    try:
-        lab.up()
+    with lab.running():
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {"system"}
 
         def pings(host: str, node: str, address: str) -> bool:
@@ -40,8 +41,6 @@ def test_three_hosts_on_a_lan_route_and_outlive_a_power_cut() -> None:
             )
             lab.ok("fail", "host", host)
         until(lambda: "1 received" in site.run("ping", "-c1", "-W1", "10.1.0.1", check=False), "the last one")
-    finally:
-        lab.down()
 
 
 def test_vlans_of_a_host_are_imported_as_a_physical_lan(stack: Stack) -> None:

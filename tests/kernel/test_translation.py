@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, ping, pings
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import (
     BLUE1,
     FAR,
@@ -18,6 +18,7 @@ from tests.support.scenarios.nat import (
     translated,
 )
 from tests.support.scenarios.nat_timeouts import check_idle_udp_connection
+from tests.support.traffic.pings import ping, pings
 
 pytestmark = pytest.mark.zones
 __all__ = ["translated"]

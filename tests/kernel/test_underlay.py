@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.waiting import until
 
 ADDRESS = "192.0.2.1/24"
 

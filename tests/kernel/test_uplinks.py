@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.host_in_network import SITE
 from tests.support.scenarios.outsiders import outsider
 

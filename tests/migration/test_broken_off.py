@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import OTHER, GuestLab
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

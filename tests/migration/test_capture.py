@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
 from tests.support.traffic.captures import (
     FastPing,
@@ -15,6 +14,7 @@ from tests.support.traffic.captures import (
     find_tcpdumps,
     started,
 )
+from tests.support.waiting import until
 
 
 @pytest.mark.usefixtures("at_home")

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE, until
 from tests.support.migration.guests import OTHER, GuestLab
 from tests.support.migration.lifecycle import COMES, IS_GONE, RUNS, STANDS_STILL, when
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.lab.machine import Machine
 
 pytestmark = pytest.mark.usefixtures("at_home")

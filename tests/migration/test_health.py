@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.waiting import until
 
 INTERFACE = "web:52:54:00:aa:00:02"
 

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import run, until
+from tests.support.commands import run
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 from tests.support.vms.domain import domain
+from tests.support.waiting import until
 
 IMAGES = "/var/lib/libvirt/local-images"
 DISK, SEED = f"{IMAGES}/store.raw", f"{IMAGES}/seed.raw"

@@ -10,8 +10,8 @@ from itertools import product
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import HYPERVISORS, GuestLab
+from tests.support.waiting import until
 
 TALK = """
 import socket, sys

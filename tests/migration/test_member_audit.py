@@ -7,9 +7,9 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 from tests.support.scenarios.audit import counts_of
+from tests.support.waiting import until
 
 CONNECT = """
 import socket, sys

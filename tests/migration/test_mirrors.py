@@ -16,10 +16,10 @@ import pytest
 import yaml
 from os_ken.lib.packet import icmp
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 from tests.support.scenarios.mirrors import recording
 from tests.support.traffic.frames import socket_in
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.records import recorded
+from tests.support.waiting import until
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step
 
 

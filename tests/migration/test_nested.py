@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
+from tests.support.waiting import until
 
 NIC, NESTED = "52:54:00:aa:00:01", "52:54:00:bb:00:01"
 

@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.site import Site
 from tests.support.migration.guests import OTHER, GuestLab
 from tests.support.migration.physical_lan import over_the_lan
 from tests.support.migration.records import recorded
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.alone, pytest.mark.usefixtures("at_home")]
 

@@ -9,8 +9,9 @@ from collections import Counter
 
 import pytest
 
-from tests.support.daemon.stack import machine, until
+from tests.support.daemon.stack import machine
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 SECONDS = 600
 FAR = 2

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
+from tests.support.waiting import until
 
 
 def test_another_host_shows_a_joined_vm_and_its_lease(hosts: GuestLab) -> None:

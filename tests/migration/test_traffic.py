@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import OTHER, GuestLab
 from tests.support.migration.lifecycle import COMES, when
 from tests.support.migration.records import recorded
 from tests.support.migration.traffic import Peer, Stream, console, generate, open_streams, peer, streams
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.alone, pytest.mark.usefixtures("at_home")]
 

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.daemon.stack import until
 from tests.support.lab.site import Site
 from tests.support.migration.guests import OTHER, GuestLab
 from tests.support.migration.physical_lan import over_the_lan
 from tests.support.migration.traffic import console
 from tests.support.paths import ROOT
 from tests.support.scenarios.health_checks import wait_for_targets
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

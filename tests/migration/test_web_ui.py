@@ -6,13 +6,12 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser import (
     RECOVERY_TIMEOUT_MS,
     assert_accessible,
     card,
-    chromium,
     lab_ui,
     open_object,
     open_page,
@@ -20,15 +19,15 @@ from tests.support.browser import (
     save_screenshot,
     show,
 )
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
+from tests.support.waiting import until
 
 WEB_MAC = "52:54:00:aa:00:02"
 
 
 @pytest.fixture(scope="module")
-def page(hosts: GuestLab, at_home: None) -> Iterator[Page]:
-    with lab_ui(hosts.name) as link, chromium() as browser, open_page(browser, link) as opened_page:
+def page(browser: Browser, hosts: GuestLab, at_home: None) -> Iterator[Page]:
+    with lab_ui(hosts.name) as link, open_page(browser, link) as opened_page:
         yield opened_page
 
 

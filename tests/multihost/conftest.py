@@ -6,21 +6,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import destroy_all, until
+from tests.support.daemon.stack import destroy_all
 from tests.support.lab.labs import Lab
 from tests.support.lab.segment import Host, three_hosts
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="session")
 def lab() -> Iterator[Lab]:
     """Three hosts, for all tests: each test leaves them as it found them, or heals them."""
-    it = Lab(TOPOLOGIES / "three-hosts.yaml")
-    try:
-        it.up()
+    with Lab(TOPOLOGIES / "three-hosts.yaml").running() as it:
         yield it
-    finally:
-        it.down()
 
 
 @pytest.fixture

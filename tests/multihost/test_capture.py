@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.support.api.rest import rest
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.member_and_host import pair, status_of
 from tests.support.scenarios.migrating_capture import assert_capture_follows_two_migrations
@@ -13,6 +12,7 @@ from tests.support.traffic.captures import (
     find_tcpdumps,
     started,
 )
+from tests.support.waiting import until
 from vswitchctl.intent.migration_grants import GrantedRequest
 from vswitchctl.lab.lab import API_SOCKET
 

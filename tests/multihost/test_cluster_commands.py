@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.daemon.stack import kill, until
+from tests.support.daemon.stack import kill
 from tests.support.installed.sockets import connect
 from tests.support.lab.faults import changed, no_packet_lost
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 
 PKI = "/var/lib/vswitchctl/pki"
 RELAY_PORT, RAFT_PORT, PEER_PORT = 6641, 6643, 6644
@@ -31,13 +32,10 @@ def site(tmp_path: Path) -> Iterator[Lab]:
     document["hosts"] |= {f"hv{number}": {"address": f"192.0.2.{number}/24"} for number in (4, 5, 6)}
     lab = Lab(tmp_path / "site.yaml")
     lab.file.write_text(yaml.safe_dump(document))
-    try:
-        lab.up()
+    with lab.running():
         lab.file.write_text(original)
         lab.run("hv1", "vswitchctl", "apply", str(lab.file), "--yes")
         yield lab
-    finally:
-        lab.down()
 
 
 def cluster(lab: Lab, host: str, *arguments: str) -> str:

@@ -44,8 +44,7 @@ def next_hops(topology, network):
 def several_hosts(file, topology):
     """Start a lab with a router in each VLAN that has next hops. The lab's own apply is undone."""
     lab, first_host = Lab(file), next(iter(topology.hosts))
-    try:
-        lab.up(*(["--libvirt"] if has_libvirt_networks(topology) else []))
+    with lab.running(*(["--libvirt"] if has_libvirt_networks(topology) else [])):
         lab.run(first_host, "vswitchctl", "destroy", topology.name, "--yes")
         vlans = {name: vlan for uplink in nodes_of(topology, Uplink) for name, vlan in uplink.trunk.items()}
         if vlans:
@@ -54,8 +53,6 @@ def several_hosts(file, topology):
             if addresses := next_hops(topology, network):
                 Site(lab).machine(f"router{vlan}", vlan, *addresses)
         yield partial(lab.on, first_host, "vswitchctl")
-    finally:
-        lab.down()
 
 
 @contextmanager

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.faults import changed, no_packet_lost
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 
 
 def leader(lab: Lab) -> str:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.daemon.stack import until_pinged
 from tests.support.lab.segment import HOSTS, Host
 from tests.support.lab.tunnels import apply
 from tests.support.scenarios.virtual_ips import FLOATING, TOPOLOGY, holding, reaches_soon
+from tests.support.traffic.pings import until_pinged
 
 
 def on_hosts(spine: bool) -> str:

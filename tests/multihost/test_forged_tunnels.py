@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.lab.segment import Host, inside
+from tests.support.commands import inside
+from tests.support.lab.segment import Host
 from tests.support.lab.tunnels import apply, topology
 from tests.support.traffic import frames
 
@@ -44,13 +45,13 @@ BESIDE = {
 @pytest.fixture
 def hv1(hosts: dict[str, Host]) -> Iterator[Host]:
     """It has the veth pair `out0`, `out1`. `out0` has a link-local address, as TAPs and uplinks do."""
-    inside("hv1", "ip", "link", "add", "out0", "up", "type", "veth", "peer", "name", "out1")
-    inside("hv1", "ip", "link", "set", "out1", "up")
-    inside("hv1", "ip", "address", "add", "fe80::77/64", "dev", "out0", "nodad")
+    inside("ip", "link", "add", "out0", "up", "type", "veth", "peer", "name", "out1", namespace="hv1")
+    inside("ip", "link", "set", "out1", "up", namespace="hv1")
+    inside("ip", "address", "add", "fe80::77/64", "dev", "out0", "nodad", namespace="hv1")
     yield hosts["hv1"]
     for name in ("beside", "net"):
         hosts["hv1"].call("destroy", name, "--yes")
-    inside("hv1", "ip", "link", "delete", "out0")
+    inside("ip", "link", "delete", "out0", namespace="hv1")
 
 
 def written(directory: Path, document: dict[str, Any]) -> Path:
@@ -69,7 +70,7 @@ def test_a_guest_without_port_security_reaches_no_other_tenant(
     document["networks"]["web"]["vni"] = VNI
     hv1.apply(written(tmp_path, BESIDE))
     apply(hosts, written(tmp_path, document))
-    underlay = inside("hv1", "cat", "/sys/class/net/eth1/address").strip()
+    underlay = inside("cat", "/sys/class/net/eth1/address", namespace="hv1").strip()
     with (
         frames.packet_socket("guest", "eth0") as guest,
         frames.packet_socket("hv1", "out1") as outside,
@@ -109,4 +110,4 @@ def test_the_underlay_may_pass_through_a_network_of_its_host(
         document["nodes"][name] = {"kind": "uplink", "interface": device, "network": "site"}
         document["links"].append({"ends": ["br-1", name]})
     apply(hosts, written(tmp_path, document))
-    inside("web2", "ping", "-c1", "-W30", "10.1.0.1")
+    inside("ping", "-c1", "-W30", "10.1.0.1", namespace="web2")

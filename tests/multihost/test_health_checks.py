@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.scenarios.health_checks import (
@@ -18,6 +17,7 @@ from tests.support.scenarios.health_checks import (
     lasting_connections,
     wait_for_targets,
 )
+from tests.support.waiting import until
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.topology.load import load
 
@@ -55,13 +55,10 @@ HOSTS = {"web1": "hv1", "web2": "hv2", "web3": "hv3", "app": "hv2"}
 def lab(tmp_path: Path) -> Iterator[Lab]:
     lab = Lab(tmp_path / "checked.yaml")
     lab.file.write_text(TOPOLOGY)
-    try:
-        lab.up()
+    with lab.running():
         Site(lab).start()
         Site(lab).machine("router", 104, "198.51.100.1/24")
         yield lab
-    finally:
-        lab.down()
 
 
 def working_targets(lab: Lab) -> set[str]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.traffic.host_stack import listening
+from tests.support.waiting import until
 
 MAC = "02:00:00:00:01:01"
 
@@ -44,9 +44,7 @@ def reaching_hv2(lab):
 def test_an_uplink_is_filtered_unless_the_host_uses_it(tmp_path):
     file = tmp_path / "flat.yaml"
     file.write_text(TOPOLOGY)
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         assert reaching_hv2(lab) == set()
         verify = ("vswitchctl", "verify", "flat", "--json")
         assert json.loads(lab.run("hv1", *verify))["protections"] == {"checked": 4, "failed": []}
@@ -71,5 +69,3 @@ def test_an_uplink_is_filtered_unless_the_host_uses_it(tmp_path):
 
         lab.run("hv1", "vswitchctl", "destroy", "flat", "--yes")
         assert "clsact" not in lab.run("hv1", "tc", "qdisc", "show")
-    finally:
-        lab.down()

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.api.command_line import CommandLine
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
+from tests.support.waiting import until
 from vswitchctl.topology.load import load_text
 
 OPTIONS = {
@@ -30,9 +30,7 @@ def test_a_site_template_connects_its_hosts_and_the_outside(template: str, tmp_p
     cli = CommandLine(tmp_path / "api.sock", tmp_path)
     options = f"--template {template} {OPTIONS[template]} --interface eno9 --outside-address 203.0.113.10/24"
     assert cli.run("init", "site.yaml", *options.split()).code == 0
-    lab = Lab(tmp_path / "site.yaml")
-    try:
-        lab.up()
+    with Lab(tmp_path / "site.yaml").running() as lab:
         site = Site(lab)
         if template == "trunk":
             site.start()
@@ -56,5 +54,3 @@ def test_a_site_template_connects_its_hosts_and_the_outside(template: str, tmp_p
 
         proposed = lab.run("hv2", "vswitchctl", "init", "-", "--template", template)
         assert list(load_text(proposed, "yaml").require().hosts) == ["hv1", "hv2"]
-    finally:
-        lab.down()

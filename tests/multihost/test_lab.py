@@ -18,10 +18,12 @@ import pytest
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import machine, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import machine
 from tests.support.lab.labs import LABS, Lab
 from tests.support.lab.traces import bridges, trace
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 from vswitchctl.lab.boot import EMPTY_DIRECTORIES
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import split_end
@@ -368,8 +370,7 @@ def test_a_host_more_in_the_file_joins_those_that_run(tmp_path: Path) -> None:
     smaller["links"] = [link for link in document["links"] if gone.isdisjoint(link["ends"])]
     lab = Lab(tmp_path / "grows.yaml")
     lab.file.write_text(yaml.safe_dump(smaller))
-    try:
-        lab.up()
+    with lab.running():
         before = lab.status()["hosts"]
         lab.run("hv2", "sh", "-c", "echo kept > /run/kept")
         lab.file.write_text(yaml.safe_dump(document))
@@ -389,8 +390,6 @@ def test_a_host_more_in_the_file_joins_those_that_run(tmp_path: Path) -> None:
         assert remedy in told
         lab.run("hv1", *shlex.split(remedy)[5:], "--yes")
         assert lab.run("hv3", "ip", "netns", "list") == ""
-    finally:
-        lab.down()
 
 
 def test_two_labs_and_nothing_left(lab: Lab, other: Lab) -> None:

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import ping, pings, until
 from tests.support.lab.segment import Host
 from tests.support.lab.tunnels import apply, topology
 from tests.support.scenarios.acl import process
 from tests.support.scenarios.path_mtu import SINK, SOURCE, VERSIONS, learned
+from tests.support.traffic.pings import ping, pings
+from tests.support.waiting import until
 
 WEB, FAR = ("10.1.0.2", "fd00:1::2"), ("10.12.0.1", "fd00:12::1")
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 
 RED = "red-2: {kind: namespace, tenant: red, "
 

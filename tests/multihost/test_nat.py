@@ -14,10 +14,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.daemon.stack import run, until
+from tests.support.commands import run
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
+from tests.support.waiting import until
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.topology.load import load
 

@@ -17,12 +17,12 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.daemon.stack import PATIENCE, until
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import SWITCH, Site
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import broadcasts
 from tests.support.traffic.pings import unanswered
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.features.lan.failover_order import lan_gateways
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology, split_end
@@ -100,15 +100,12 @@ def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lan]:
     file = tmp_path_factory.mktemp("site") / "site.yaml"
     file.write_text(yaml.safe_dump(five_hosts()))
     it = Lan(file)
-    try:
-        it.up()
+    with it.running():
         it.site.start()
         back = {"10.2.0.0/24": GATEWAY, "fd00:2::/64": "fd00:1::1"}
         it.site.machine("router", 101, f"{ROUTER}/24", "fd00:1::254/64", f"{BEYOND}/32", routes=back)
         until(lambda: it.site.pings("router", GATEWAY), "a gateway answers")
         yield it
-    finally:
-        it.down()
 
 
 def matrix(lan: Lan) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:

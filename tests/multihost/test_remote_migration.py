@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.member_and_host import pair, status_of
 from tests.support.samples.encrypted_site import encrypted_site
+from tests.support.waiting import until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.migration_grants import GrantedRequest
 

@@ -15,9 +15,11 @@ from typing import Any
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.external_app import restart_with_faulty_app
-from tests.support.daemon.stack import Stack, machine, run, until
+from tests.support.daemon.stack import Stack, machine
 from tests.support.switch.remote_ovs import DATABASE, Authority, RemoteOvs
+from tests.support.waiting import until
 
 HOME, AWAY, MISTAKEN = "198.51.100.1", "198.51.100.7", "198.51.100.8"
 """Where daemon and switch talk; tunnels go between 192.0.2.1 and 192.0.2.7. The switch has no certificate for

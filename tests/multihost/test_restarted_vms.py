@@ -12,10 +12,10 @@ from uuid import NAMESPACE_DNS, uuid5
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.site import Site
 from tests.support.migration.guests import GuestLab
 from tests.support.vms.domain import Nic, domain
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 NICS = {
@@ -214,10 +214,7 @@ STEPS = (
 @pytest.mark.timeout(900)
 def test_vms_follow_their_restarts() -> None:
     lab, start = RestartLab(), time.monotonic()
-    try:
-        lab.up("--libvirt")
+    with lab.running("--libvirt"):
         for step in STEPS:
             print(f"{time.monotonic() - start:4.0f} s: {step.__name__.replace('_', ' ')}")
             step(lab)
-    finally:
-        lab.down()

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.paths import ROOT, TOPOLOGIES
+from tests.support.waiting import until
 from vswitchctl.lab.lab import LABS
 
 RELEASE = "2fbbe77"

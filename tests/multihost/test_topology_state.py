@@ -8,8 +8,8 @@ from typing import Any
 
 import yaml
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 
 
 def shown(lab: Lab, *what: str) -> Any:

@@ -6,10 +6,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
 from tests.support.trace_output import stage_lines
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 FAILURE_TIMEOUT = scaled(15.0)
@@ -18,13 +18,9 @@ FAILURE_TIMEOUT = scaled(15.0)
 
 @pytest.fixture(scope="module")
 def site():
-    lab = Lab(TOPOLOGIES / "site.yaml")
-    try:
-        lab.up()
+    with Lab(TOPOLOGIES / "site.yaml").running() as lab:
         until(lambda: pings(lab, "10.2.0.13"), "web-1 reaches db-3")
         yield lab
-    finally:
-        lab.down()
 
 
 def pings(lab, address):

@@ -7,9 +7,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import run, until
-from tests.support.lab.segment import Host, inside
+from tests.support.commands import inside, run
+from tests.support.lab.segment import Host
 from tests.support.lab.tunnels import apply, topology
+from tests.support.waiting import until
 
 
 def apart(names: tuple[str, str], are: bool) -> None:
@@ -30,7 +31,7 @@ def apart(names: tuple[str, str], are: bool) -> None:
 
 
 def reached(at: str, address: str) -> bool:
-    return "1 received" in inside(at, "ping", "-c1", "-W1", address, check=False)
+    return "1 received" in inside("ping", "-c1", "-W1", address, namespace=at, check=False)
 
 
 def failing(host: Host) -> str:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.traces import trace
 from tests.support.trace_output import stage_lines
+from tests.support.waiting import until
 
 
 def test_the_tunnel_stage_has_the_vni_of_real_packets(lab: Lab) -> None:

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
-from tests.support.lab.segment import Host, inside
+from tests.support.commands import inside
+from tests.support.lab.segment import Host
 from tests.support.lab.tunnels import apply, topology
 from tests.support.traffic import frames
 from tests.support.traffic.pings import unanswered
+from tests.support.waiting import until
 from vswitchctl.model.document.device_names import underlay_bridge
 
 
@@ -42,14 +43,14 @@ def mtu(
 
 def test_endpoints_of_all_hosts_reach_each_other(mtu: int) -> None:
     for here, there in permutations("123", 2):
-        inside(f"web{here}", "ping", "-c1", "-W30", f"10.1.0.{there}")
-        inside(f"web{here}", "ping", "-c1", "-W30", f"fd00:1::{there}")
+        inside("ping", "-c1", "-W30", f"10.1.0.{there}", namespace=f"web{here}")
+        inside("ping", "-c1", "-W30", f"fd00:1::{there}", namespace=f"web{here}")
 
 
 def test_packets_as_large_as_the_mtu_pass_and_no_larger_ones(mtu: int) -> None:
     """Headers of IPv4 and ICMP are 28 octets."""
-    inside("web1", "ping", "-c1", "-W30", "-M", "do", "-s", str(mtu - 28), "10.1.0.3")
-    said = inside("web1", "ping", "-c1", "-M", "do", "-s", str(mtu - 27), "10.1.0.3", check=False)
+    inside("ping", "-c1", "-W30", "-M", "do", "-s", str(mtu - 28), "10.1.0.3", namespace="web1")
+    said = inside("ping", "-c1", "-M", "do", "-s", str(mtu - 27), "10.1.0.3", namespace="web1", check=False)
     assert "+1 errors" in said
 
 
@@ -61,7 +62,9 @@ def test_tcp_and_udp_pass(mtu: int, arguments: tuple[str, ...], count: str) -> N
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
         assert server.stdout is not None
         assert any("listening" in line for line in server.stdout)
-        said = json.loads(inside("web1", "iperf3", "--json", "-c", "10.1.0.2", *arguments))["end"][count]
+        said = json.loads(inside("iperf3", "--json", "-c", "10.1.0.2", *arguments, namespace="web1"))["end"][
+            count
+        ]
     assert said["bytes"] >= 200_000  # of TCP the receiver stops counting when the sender is done
     assert said.get("lost_packets", 0) == 0
 
@@ -69,19 +72,21 @@ def test_tcp_and_udp_pass(mtu: int, arguments: tuple[str, ...], count: str) -> N
 @pytest.mark.alone
 def test_no_incoming_packet_is_lost_while_devices_come_and_go(mtu: int) -> None:
     """As the TAPs of other VMs do. ovs-vswitchd copies the kernel's routes again for each."""
-    inside("web2", "ping", "-c1", "-W30", "10.1.0.1")
+    inside("ping", "-c1", "-W30", "10.1.0.1", namespace="web2")
     before, count = echo_requests("web1"), 2000
     pair = "ip link add passing0 up type veth peer name passing1; ip link delete passing0"
     command = ["ip", "netns", "exec", "web2", "ping", "-q", "-i0.002", f"-c{count}", "-W1", "10.1.0.1"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as ping:
         while ping.poll() is None:
-            inside("hv1", "sh", "-ec", pair)
+            inside("sh", "-ec", pair, namespace="hv1")
     until(lambda: echo_requests("web1") - before == count, "all have arrived")
 
 
 def echo_requests(namespace: str) -> int:
     """How many it has received."""
-    return int(json.loads(inside(namespace, "nstat", "-jsaz", "IcmpInEchos"))["kernel"]["IcmpInEchos"])
+    return int(
+        json.loads(inside("nstat", "-jsaz", "IcmpInEchos", namespace=namespace))["kernel"]["IcmpInEchos"]
+    )
 
 
 def test_the_underlay_bridge_has_no_route_in_the_kernel(hosts: dict[str, Host], mtu: int) -> None:
@@ -89,21 +94,26 @@ def test_the_underlay_bridge_has_no_route_in_the_kernel(hosts: dict[str, Host], 
     assert [copied_routes(host) for host in hosts.values()] == [[]] * len(hosts)
     host = hosts["hv1"]
     bridge = underlay_bridge("eth1")
-    address = inside("hv1", "ip", "-brief", "address", "show", "dev", bridge).split()[2]
+    address = inside("ip", "-brief", "address", "show", "dev", bridge, namespace="hv1").split()[2]
     host.kill_daemon()
-    inside("hv1", "ip", "address", "flush", "dev", bridge)
+    inside("ip", "address", "flush", "dev", bridge, namespace="hv1")
     flags = ("noprefixroute", "nodad") if ":" in address else ("noprefixroute",)
-    inside("hv1", "ip", "address", "add", address, "dev", bridge, *flags)
-    until(lambda: bridge in inside("hv1", "ip", "route", "show", "table", "all"), "it has a local route")
+    inside("ip", "address", "add", address, "dev", bridge, *flags, namespace="hv1")
+    until(
+        lambda: bridge in inside("ip", "route", "show", "table", "all", namespace="hv1"),
+        "it has a local route",
+    )
     host.cli("up")
     until(lambda: host.in_sync("net") and not copied_routes(host), "ovs-vswitchd has no copy of it")
-    inside("hv2", "ping", "-c1", "-W30", address.partition("/")[0])
-    inside("web2", "ping", "-c1", "-W30", "10.1.0.1")
+    inside("ping", "-c1", "-W30", address.partition("/")[0], namespace="hv2")
+    inside("ping", "-c1", "-W30", "10.1.0.1", namespace="web2")
 
 
 def copied_routes(host: Host) -> list[str]:
     """Routes out of its underlay bridge that ovs-vswitchd has from the kernel."""
-    routes = inside(host.name, "ovs-appctl", "-t", str(host.vswitchd()), "ovs/route/show").splitlines()
+    routes = inside(
+        "ovs-appctl", "-t", str(host.vswitchd()), "ovs/route/show", namespace=host.name
+    ).splitlines()
     assert any(route.startswith("User: ") and " dev underlay" in route for route in routes)
     return [route for route in routes if route.startswith("Cached: ") and " dev underlay" in route]
 
@@ -130,8 +140,8 @@ def test_a_broadcast_arrives_once_everywhere(mtu: int) -> None:
 
 def facts(host: str) -> str:
     """Addresses and routes as ip(8) shows them, of the device towards the others."""
-    addresses = inside(host, "ip", "-brief", "address", "show", "dev", "eth1", "scope", "global")
-    return addresses + inside(host, "ip", "route")
+    addresses = inside("ip", "-brief", "address", "show", "dev", "eth1", "scope", "global", namespace=host)
+    return addresses + inside("ip", "route", namespace=host)
 
 
 def test_the_hosts_own_network_notices_nothing(hosts: dict[str, Host], tmp_path: Path) -> None:
@@ -146,7 +156,7 @@ def test_the_hosts_own_network_notices_nothing(hosts: dict[str, Host], tmp_path:
             apply(hosts, file)
             assert facts("hv1") == before
             hosts["hv1"].cli("destroy", "net", "--yes")
-            inside("hv1", "ping", "-c1", "-W30", "192.0.2.2")
+            inside("ping", "-c1", "-W30", "192.0.2.2", namespace="hv1")
         finally:
             ping.send_signal(signal.SIGINT)
             said, _ = ping.communicate()
@@ -162,25 +172,25 @@ def test_topologies_share_the_device(hosts: dict[str, Host], tmp_path: Path) -> 
         file = tmp_path / f"{name}.yaml"
         file.write_text(said.replace("web", name).replace("br-", f"{name}-"))
         apply(hosts, file, name)
-    inside("also1", "ping", "-c1", "-W30", "10.1.0.3")
+    inside("ping", "-c1", "-W30", "10.1.0.3", namespace="also1")
     hosts["hv1"].cli("destroy", "also", "--yes")
     until(lambda: all(host.in_sync("net") for host in hosts.values()), "the other one stays")
-    inside("net1", "ping", "-c1", "-W30", "10.1.0.3")
+    inside("ping", "-c1", "-W30", "10.1.0.3", namespace="net1")
     hosts["hv1"].cli("destroy", "net", "--yes")
 
 
 def test_the_device_is_given_what_it_lacks_and_gives_it_back(hosts: dict[str, Host], tmp_path: Path) -> None:
-    inside("hv2", "ip", "address", "delete", "192.0.2.2/24", "dev", "eth1")
-    inside("hv2", "ip", "link", "set", "eth1", "down")
+    inside("ip", "address", "delete", "192.0.2.2/24", "dev", "eth1", namespace="hv2")
+    inside("ip", "link", "set", "eth1", "down", namespace="hv2")
     try:
         file = tmp_path / "net.yaml"
         file.write_text(json.dumps(topology("192.0.2.{}/24", "vxlan")))
         apply(hosts, file)
-        inside("web1", "ping", "-c1", "-W30", "10.1.0.2")
+        inside("ping", "-c1", "-W30", "10.1.0.2", namespace="web1")
         hosts["hv1"].cli("destroy", "net", "--yes")
         until(lambda: "192.0.2.2" not in facts("hv2"), "it is taken back")
     finally:
-        inside("hv2", "ip", "address", "replace", "192.0.2.2/24", "dev", "eth1")
+        inside("ip", "address", "replace", "192.0.2.2/24", "dev", "eth1", namespace="hv2")
 
 
 def test_tunnels_are_put_right(hosts: dict[str, Host], tmp_path: Path) -> None:
@@ -190,7 +200,7 @@ def test_tunnels_are_put_right(hosts: dict[str, Host], tmp_path: Path) -> None:
     (bridge,) = (name for name in host.vsctl("list-br").split() if name.startswith("underlay"))
 
     def works() -> bool:
-        return "1 received" in inside("web1", "ping", "-c1", "-W1", "10.1.0.2", check=False)
+        return "1 received" in inside("ping", "-c1", "-W1", "10.1.0.2", namespace="web1", check=False)
 
     for damage in (
         ["ip", "address", "flush", "dev", bridge],
@@ -198,7 +208,7 @@ def test_tunnels_are_put_right(hosts: dict[str, Host], tmp_path: Path) -> None:
         ["ip", "link", "set", "eth1", "address", "02:00:00:00:00:77"],
         ["ovs-appctl", "-t", str(host.vswitchd()), "exit", "--cleanup"],
     ):
-        inside("hv1", *damage)
+        inside(*damage, namespace="hv1")
         if damage[0] == "ovs-appctl":
             host.cli("up")
         until(lambda: works() and host.in_sync("net"), f"healed after {damage}")

@@ -7,9 +7,9 @@ import re
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import until
 from tests.support.lab.faults import changed, no_packet_lost
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 
 
 def hosts(lab: Lab, asked: str) -> dict[str, dict[str, Any]]:

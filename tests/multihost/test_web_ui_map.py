@@ -6,13 +6,13 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.support.api.rest import rest
-from tests.support.browser import chromium, lab_ui, open_page, rows, save_screenshot, show
-from tests.support.daemon.stack import until
+from tests.support.browser import lab_ui, open_page, rows, save_screenshot, show
 from tests.support.lab.labs import Lab
 from tests.support.lab.traces import bridges, trace
+from tests.support.waiting import until
 from tests.support.web_ui_map import drawn, show_path, wait_until_drawn
 from vswitchctl.lab.lab import API_SOCKET
 
@@ -37,8 +37,8 @@ def blocked(lab: Lab) -> Iterator[None]:
 
 
 @pytest.fixture(scope="module")
-def page(lab: Lab, blocked: None) -> Iterator[Page]:
-    with lab_ui(lab.name) as link, chromium() as browser, open_page(browser, link) as opened_page:
+def page(browser: Browser, lab: Lab, blocked: None) -> Iterator[Page]:
+    with lab_ui(lab.name) as link, open_page(browser, link) as opened_page:
         yield opened_page
 
 

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from tests.support.daemon.stack import PATIENCE
+from tests.support.waiting import PATIENCE
 
 
 class Lines:

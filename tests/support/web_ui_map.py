@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 from playwright.sync_api import Locator, Page
 
 from tests.support.browser import show
-from tests.support.daemon.stack import until
+from tests.support.waiting import until
 
 FIND_OVERLAPS = """svg => {
   const boxes = selector => [...svg.querySelectorAll(selector)].map(element => {

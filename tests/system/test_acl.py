@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.support.daemon.stack import PATIENCE, Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
@@ -19,7 +20,6 @@ from tests.support.scenarios.acl import (
     SILENCE,
     TALK,
     WEB,
-    apply_lan,
     ask,
     control,
     example,
@@ -30,6 +30,7 @@ from tests.support.scenarios.acl import (
     server,
     zones_of,
 )
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.topology.load import load
 
@@ -68,16 +69,11 @@ with socket.socket(family, socket.SOCK_DGRAM) as hearing:
 """
 
 
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
-    file = tmp_path / "web-acl.yaml"
-    apply_lan(stack, file, example())
-    yield stack, file
-
-
 @pytest.mark.default
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
-def test_the_web_is_served_to_its_clients_and_nothing_else_is(web: tuple[Stack, Path], version: int) -> None:
+def test_the_web_is_served_to_its_clients_and_nothing_else_is(
+    web_acl: tuple[Stack, Path], version: int
+) -> None:
     with server("web", 80, 8050, 8200), server("client", 80), server("other", 80):
         assert ask("client", WEB[version], 80) == "question"
         assert ask("client", WEB[version], 8050) == "question"
@@ -95,13 +91,13 @@ def test_the_web_is_served_to_its_clients_and_nothing_else_is(web: tuple[Stack, 
 
 
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
-def test_errors_about_a_connection_pass(web: tuple[Stack, Path], version: int) -> None:
+def test_errors_about_a_connection_pass(web_acl: tuple[Stack, Path], version: int) -> None:
     """Nothing listens there: its kernel says so by ICMP, to a client whose interface nobody may open."""
     assert ask("client", OTHER[version], 9999, "udp") == "refused"
 
 
-def test_a_rule_taken_away_ends_its_connections_and_no_other(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_a_rule_taken_away_ends_its_connections_and_no_other(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     with (
         server("web", 80, 443),
         process("client", TALK, WEB[0], "80") as ending,
@@ -126,9 +122,9 @@ def test_a_rule_taken_away_ends_its_connections_and_no_other(web: tuple[Stack, P
 
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
 def test_a_stream_ends_with_its_rule_though_who_asked_for_it_is_silent(
-    web: tuple[Stack, Path], version: int
+    web_acl: tuple[Stack, Path], version: int
 ) -> None:
-    stack, file = web
+    stack, file = web_acl
     rule = RULE_80.replace("tcp, ports: [80]", "udp, ports: [5004, 5006]")
     file.write_text(example().replace(RULE_80, RULE_80 + rule))
     stack.apply(file)
@@ -149,8 +145,10 @@ def test_a_stream_ends_with_its_rule_though_who_asked_for_it_is_silent(
             assert say(going_on, "") == "more"
 
 
-def test_a_neighbour_of_the_same_addresses_notices_nothing(web: tuple[Stack, Path], tmp_path: Path) -> None:
-    stack, _ = web
+def test_a_neighbour_of_the_same_addresses_notices_nothing(
+    web_acl: tuple[Stack, Path], tmp_path: Path
+) -> None:
+    stack, _ = web_acl
     file = tmp_path / "blue.yaml"
     file.write_text(neighbour())
     stack.apply(file)
@@ -184,9 +182,9 @@ def with_acls(**acls: str | None) -> str:
 
 
 def test_a_zone_that_gets_another_interface_holds_no_connection_of_the_old_one(
-    web: tuple[Stack, Path],
+    web_acl: tuple[Stack, Path],
 ) -> None:
-    stack, file = web
+    stack, file = web_acl
     file.write_text(with_acls(web="web", client=None, other=None))
     stack.apply(file)
     ((old_port, zone),) = zones_of(stack, "br-web").items()
@@ -205,8 +203,8 @@ def test_a_zone_that_gets_another_interface_holds_no_connection_of_the_old_one(
         assert say(talking, "three") == "three"
 
 
-def test_a_daemon_that_starts_anew_empties_no_zone(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_a_daemon_that_starts_anew_empties_no_zone(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     with server("web", 80), process("client", TALK, WEB[0], "80") as talking:
         assert say(talking, "one") == "one"
         before = {zone: connections(stack, zone) for zone in zones_of(stack, "br-web").values()}
@@ -220,9 +218,9 @@ def test_a_daemon_that_starts_anew_empties_no_zone(web: tuple[Stack, Path]) -> N
 
 
 def test_what_a_rule_was_hit_by_outlasts_its_last_port_and_the_daemon_but_no_edit(
-    web: tuple[Stack, Path],
+    web_acl: tuple[Stack, Path],
 ) -> None:
-    stack, file = web
+    stack, file = web_acl
     unused = with_acls(web=None, client=None, other=None)
 
     def hits() -> int:

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.commands import run
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, kill, pings, reused, run, until, until_pinged
+from tests.support.daemon.stack import Stack, kill, reused
 from tests.support.scenarios.audit import (
     DENY_ALL,
     address_of,
@@ -26,6 +27,8 @@ from tests.support.scenarios.audit import (
     tiers,
     udp,
 )
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 
 stack = reused
 

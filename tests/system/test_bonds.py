@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE, Stack, reused, run, until, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.bonds import DEVICES, LAG, bonded, members, pull
 from tests.support.switch.instances import Ovs
 from tests.support.switch.rack_switch import OUTSIDE, rack_switch
-from tests.support.traffic.pings import unanswered
+from tests.support.traffic.pings import unanswered, until_pinged
+from tests.support.waiting import PATIENCE, until
 
 stack = reused
 

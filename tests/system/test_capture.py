@@ -13,7 +13,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.daemon.stack import PATIENCE, Stack, pings, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.capture import (
     COMMAND,
     SERVER,
@@ -24,6 +25,8 @@ from tests.support.scenarios.capture import (
 )
 from tests.support.traffic.background_ping import pinging
 from tests.support.traffic.captures import find_tcpdumps, read_echoes
+from tests.support.traffic.pings import pings
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.features.capture.service import MAX_CAPTURES
 

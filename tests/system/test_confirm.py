@@ -7,7 +7,8 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.daemon.stack import Stack, until
+from tests.support.daemon.stack import Stack
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 SOON = str(int(scaled(8)))

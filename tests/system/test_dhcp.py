@@ -13,8 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, kill, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.dhcp import answer, leased, script
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import until
 
 TWO_TENANTS = """
 name: two

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.dhcp_network import (
     apply_endpoints,
     dnsmasq_pids,
@@ -17,6 +18,7 @@ from tests.support.scenarios.dhcp_network import (
 from tests.support.scenarios.service_isolation import SENDER, VICTIM, apply_network
 from tests.support.traffic import frames
 from tests.support.traffic.dhcp_clients import ALL_SERVERS, REBIND, RENEW, SOLICIT, Dhcp6Client
+from tests.support.waiting import until
 
 stack = reused
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, kill, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, kill, reused
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     SERVICES,
@@ -13,6 +14,7 @@ from tests.support.scenarios.dhcp_network import (
     service_directory,
 )
 from tests.support.traffic.dhcp_clients import lease_ipv4, resolve
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.restart_log import RestartLog
 
 stack = reused

@@ -4,7 +4,7 @@ import os
 import signal
 from pathlib import Path
 
-from tests.support.daemon.stack import until
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: six

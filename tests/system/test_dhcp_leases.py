@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, until, until_addressed
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     apply_endpoints,
@@ -18,6 +18,8 @@ from tests.support.scenarios.dhcp_network import (
     write_topology,
 )
 from tests.support.traffic.dhcp_clients import REBIND, RENEW, Dhcp6Client, lease_ipv4, resolve
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import until
 
 stack = reused
 

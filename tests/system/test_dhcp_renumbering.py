@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, kill, reused, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, kill, reused
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     SERVICES,
@@ -29,6 +30,8 @@ from tests.support.scenarios.service_isolation import (
 )
 from tests.support.traffic import frames
 from tests.support.traffic.dhcp_clients import RENEW, Dhcp6Client, dhcp4_message, lease_ipv4, resolve
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import until
 from vswitchctl.drivers.dnsmasq.instance import lock_directory
 
 stack = reused

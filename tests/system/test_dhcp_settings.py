@@ -10,11 +10,14 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import Stack, reused, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.samples.dhcp_site import MACS, dhcp_site, routes
 from tests.support.scenarios.dhcp import script
 from tests.support.scenarios.dhcp_network import service_directory
 from tests.support.traffic.dhcp_clients import dhcp4_message
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import until
 from vswitchctl.drivers.netns import enter
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.topology import Topology

@@ -11,9 +11,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.scenarios.dhcp import answer
 from tests.support.traffic.frames import socket_in
+from tests.support.waiting import until
 from vswitchctl.drivers.dnsmasq.dns_resolvers import host_resolvers
 
 SERVICE = "10.1.0.254"

@@ -14,9 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.dhcp import answer
 from tests.support.traffic.frames import socket_in
+from tests.support.waiting import until
 
 SERVICE = ("10.1.0.254", 53)
 RESOLVER = "127.0.0.1"

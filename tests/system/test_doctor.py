@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.support import documents
+from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import apply_lan, example
+from tests.support.waiting import until
 
 UPLINK = """
 name: out

@@ -6,9 +6,11 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import Stack, reused, until
-from tests.support.scenarios.outsiders import inside, outsider, reaches
+from tests.support.commands import inside
+from tests.support.daemon.stack import Stack, reused
+from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.traffic import frames
+from tests.support.waiting import until
 
 stack = reused
 

@@ -16,11 +16,14 @@ import pytest
 
 from tests.support import documents
 from tests.support.api.metrics import Scrape
-from tests.support.daemon.stack import Stack, ping, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.printed_lines import Lines
 from tests.support.scenarios.bonds import DEVICES, bonded
 from tests.support.scenarios.reject import told
+from tests.support.traffic.pings import ping
+from tests.support.waiting import until
 from vswitchctl.diagnostics.telemetry.metric_families import (
     DHCP_UP,
     FAMILIES,

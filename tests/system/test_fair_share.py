@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.support.commands import run
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, kill, reused, run, until
+from tests.support.daemon.stack import Stack, kill, reused
 from tests.support.scenarios.acl import inside, pings
+from tests.support.waiting import until
 
 stack = reused
 

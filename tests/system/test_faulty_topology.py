@@ -9,9 +9,12 @@ from typing import Any
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.external_app import restart_with_faulty_app
-from tests.support.daemon.stack import Stack, pings, run, until, until_pinged
+from tests.support.daemon.stack import Stack
 from tests.support.daemon.two_hosts import two_hosts
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: NAME

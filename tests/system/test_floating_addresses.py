@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.daemon.stack import Stack, reused, until, until_pinged
+from tests.support.commands import inside
+from tests.support.daemon.stack import Stack, reused
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import SILENCE, ask, pings, server
-from tests.support.scenarios.outsiders import inside
 from tests.support.scenarios.virtual_ips import (
     FLOATING,
     TOPOLOGY,
@@ -21,6 +21,8 @@ from tests.support.scenarios.virtual_ips import (
     holding,
     reaches_soon,
 )
+from tests.support.traffic.pings import until_pinged
+from tests.support.waiting import until
 
 stack = reused
 

@@ -4,23 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import TOPOLOGIES
-from tests.support.scenarios.acl import WEB, apply_lan, ask, example, pings, server
+from tests.support.scenarios.acl import WEB, ask, pings, server
+from tests.support.waiting import until
 
 stack = reused
-
-
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
-    apply_lan(stack, tmp_path / "web-acl.yaml", example())
-    yield stack
 
 
 def test_the_switch_has_what_is_told_and_ovs_ofctl_reads_it(web: Stack, tmp_path: Path) -> None:

@@ -6,8 +6,10 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import control, pings, process
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: mirrored

@@ -10,11 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, kill, reused, run, until, until_addressed, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, kill, reused
 from tests.support.scenarios.acl import process
 from tests.support.simulation.reference import Packet
 from tests.support.traffic import packets
 from tests.support.traffic.frames import heard_until, packet_socket
+from tests.support.traffic.pings import until_addressed, until_pinged
+from tests.support.waiting import until
 
 stack = reused
 

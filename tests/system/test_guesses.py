@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, until, until_pinged
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import pings, until_pinged
 from tests.support.vms.hypervisor import hypervisor
+from tests.support.waiting import until
 
 SITE = """
 name: shop

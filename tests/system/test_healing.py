@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
+from tests.support.waiting import until
 from vswitchctl.model.topology import device_name
 from vswitchctl.topology.load import load
 

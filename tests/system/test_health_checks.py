@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.installed.sockets import connect, listen, open_socket
 from tests.support.scenarios.health_checks import (
     ADDRESS,
@@ -26,6 +27,7 @@ from tests.support.scenarios.health_checks import (
     wait_for_targets,
 )
 from tests.support.traffic.frames import packet_socket
+from tests.support.waiting import until
 
 Servers = dict[str, WebServer]
 

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, until
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import SILENCE, apply_lan, example, pings
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.default
 

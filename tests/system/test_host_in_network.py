@@ -6,7 +6,8 @@ import re
 from pathlib import Path
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, reused, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import ROOT
 from tests.support.scenarios.acl import SILENCE
 from tests.support.scenarios.host_in_network import SITE

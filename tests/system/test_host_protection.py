@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 
-from tests.support.daemon.stack import reused, run, until, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import reused
 from tests.support.scenarios.host_protection import (
     ON_SWITCH,
     TOPOLOGY,
@@ -19,6 +20,8 @@ from tests.support.scenarios.host_protection import (
 )
 from tests.support.traffic import frames
 from tests.support.traffic.host_stack import listening
+from tests.support.traffic.pings import until_pinged
+from tests.support.waiting import until
 
 stack = reused
 

@@ -6,9 +6,12 @@ import os
 import shutil
 from pathlib import Path
 
+from tests.support.commands import run
 from tests.support.daemon import mirror_app
 from tests.support.daemon.external_app import BAD_PORT, install
-from tests.support.daemon.stack import Stack, pings, run, until, until_pinged
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 
 TOPOLOGY = """
 name: mirrored

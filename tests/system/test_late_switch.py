@@ -9,8 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, as_before, run, until
-from tests.support.switch.instances import HostNamespace, Ovs, short_directory
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, as_before
+from tests.support.paths import short_directory
+from tests.support.switch.instances import HostNamespace, Ovs
+from tests.support.waiting import until
 
 FILE = """
 name: late

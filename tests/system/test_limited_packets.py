@@ -17,10 +17,12 @@ from typing import Any
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.servers import crash_and_return
-from tests.support.daemon.stack import PATIENCE, Stack, reused, run, until
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.rate_limits import example
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet
+from tests.support.waiting import PATIENCE, until
 
 stack = reused
 

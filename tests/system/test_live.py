@@ -7,14 +7,12 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import pytest
-
-from tests.support.daemon.stack import Stack, reused, run
-from tests.support.scenarios.acl import CLIENT, OTHER, WEB, apply_lan, example, pings, process
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
+from tests.support.scenarios.acl import CLIENT, OTHER, WEB, apply_lan, pings, process
 from tests.support.scenarios.reject import example as rejecting
 from tests.support.traffic.background_ping import pinging
 
@@ -38,13 +36,6 @@ with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as raw:
 """Echo requests with VLAN tag 7."""
 
 
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
-    file = tmp_path / "web-acl.yaml"
-    apply_lan(stack, file, example())
-    yield stack, file
-
-
 def live(stack: Stack, *arguments: str, count: int = 1) -> list[dict[str, Any]]:
     done = stack.call("trace", "--live", *arguments, "--count", str(count), "--timeout", "60", "--json")
     assert done.returncode == 2, done.stdout + done.stderr + stack.log()
@@ -55,8 +46,8 @@ def line_of(file: Path, text: str) -> int:
     return next(n for n, line in enumerate(file.read_text().splitlines(), 1) if text in line)
 
 
-def test_packets_that_a_rule_drops(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_packets_that_a_rule_drops(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     source = f"{file}:{line_of(file, 'direction: in, action: deny')}"
     with pinging("other", CLIENT[0]):
         for arguments in (
@@ -90,8 +81,8 @@ def port_of(stack: Stack, end: str) -> str:
     return str(found)
 
 
-def test_packets_that_port_security_drops(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_packets_that_port_security_drops(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     run("ip", "netns", "exec", "other", "ip", "address", "add", f"{LIE}/32", "dev", "eth0")
     assert pings("other", WEB[0]), "so it knows the MAC to send to"
     with pinging("other", WEB[0], "-I", LIE):
@@ -104,8 +95,8 @@ def test_packets_that_port_security_drops(web: tuple[Stack, Path]) -> None:
     assert found["table"] == "source_address" and found["verdict"] == "dropped"
 
 
-def test_packets_of_an_unknown_network(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_packets_of_an_unknown_network(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     with process("other", TAGGED):
         (found,) = live(stack, "other", "--packet", "icmp,dl_vlan=7")
     assert found["sentence"].startswith(
@@ -126,15 +117,15 @@ def test_packets_that_a_rule_rejects_and_those_of_another_bridge(stack: Stack, t
         assert (found["entered"], found["bridge"], found["rule"]) == (entered, "br-b", 2)
 
 
-def test_what_is_not_dropped_is_not_shown(web: tuple[Stack, Path]) -> None:
-    stack, _ = web
+def test_what_is_not_dropped_is_not_shown(web_acl: tuple[Stack, Path]) -> None:
+    stack, _ = web_acl
     with pinging("other", WEB[0]):
         done = stack.call("trace", "--live", "other", "--packet", "icmp", "--timeout", "3")
     assert (done.returncode, done.stdout) == (0, "no packets were dropped in 3 seconds\n"), done.stderr
 
 
-def test_the_stream_over_rest_and_its_reader_killed_leave_nothing_behind(web: tuple[Stack, Path]) -> None:
-    stack, _ = web
+def test_the_stream_over_rest_and_its_reader_killed_leave_nothing_behind(web_acl: tuple[Stack, Path]) -> None:
+    stack, _ = web_acl
     before = sorted(stack.ofctl("--no-stats", "dump-flows", "br-web").splitlines())
     argv = [sys.executable, "-m", "vswitchctl.cli.main", "trace", "--live", "--timeout", "600", "--json"]
     with (
@@ -163,8 +154,8 @@ def test_the_stream_over_rest_and_its_reader_killed_leave_nothing_behind(web: tu
     stack.cli("up")
 
 
-def test_lines_that_move_touch_no_flow_and_are_told_from_then_on(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_lines_that_move_touch_no_flow_and_are_told_from_then_on(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     text = file.read_text()
     generation = stack.get("/topologies/web-acl")["view"]["generation"]
 
@@ -191,8 +182,8 @@ def test_lines_that_move_touch_no_flow_and_are_told_from_then_on(web: tuple[Stac
     assert [view["source"] for view in stack.json("acls", "web")] == [f"{alone}:2", f"{alone}:4"]
 
 
-def test_flows_of_a_host_by_its_name(web: tuple[Stack, Path]) -> None:
-    stack, _ = web
+def test_flows_of_a_host_by_its_name(web_acl: tuple[Stack, Path]) -> None:
+    stack, _ = web_acl
     (host,) = stack.json("show", "hosts")
     mine = stack.json("flows", "--host", host["name"], "--table", "acl_to")
     assert mine == stack.json("flows", "--table", "acl_to") or len(mine) == len(

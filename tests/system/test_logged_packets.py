@@ -13,10 +13,13 @@ import pytest
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, ping, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.printed_lines import Lines
 from tests.support.scenarios.acl import CLIENT, OTHER, SILENCE, WEB, ask, inside, process, server
 from tests.support.scenarios.reject import closes_at_once, example, told
+from tests.support.traffic.pings import ping
+from tests.support.waiting import until
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

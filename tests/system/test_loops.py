@@ -7,9 +7,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, reused, run, until
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack, reused
+from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic import frames
+from tests.support.waiting import until
 
 stack = reused
 

@@ -9,8 +9,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 
 FILE = TOPOLOGIES / "two-tenants.yaml"
 

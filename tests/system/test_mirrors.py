@@ -8,8 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, kill, pings, run, until, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios import mirrors
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.unixctl import Unixctl
 
 

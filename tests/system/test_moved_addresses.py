@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, until
+from tests.support.commands import inside
+from tests.support.daemon.stack import Stack, reused
 from tests.support.daemon.two_hosts import two_hosts
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.scenarios.outsiders import outsider
+from tests.support.waiting import until
 from vswitchctl.model.document.derived_macs import derived_mac
 
 stack = reused

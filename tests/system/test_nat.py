@@ -13,8 +13,9 @@ import pytest
 import yaml
 
 from tests.support.api.metrics import Scrape
+from tests.support.commands import inside
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, ping, pings, reused, until
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.nat import (
     BLUE1,
     BLUE2,
@@ -27,8 +28,9 @@ from tests.support.scenarios.nat import (
     server,
     translated,
 )
-from tests.support.scenarios.outsiders import inside
 from tests.support.simulation.reference import Translations
+from tests.support.traffic.pings import ping, pings
+from tests.support.waiting import until
 
 __all__ = ["translated"]
 

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, until
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios import nat_protocols as nat
 from tests.support.scenarios.nat import FAR
+from tests.support.waiting import until
 
 stack = reused
 

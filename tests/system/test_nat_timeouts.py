@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.scenarios.nat import FILE, translated
 from tests.support.scenarios.nat_timeouts import check_idle_udp_connection
+from tests.support.waiting import until
 
 __all__ = ["translated"]
 

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, until
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.commands import inside
+from tests.support.daemon.stack import Stack, reused
+from tests.support.scenarios.outsiders import outsider
+from tests.support.waiting import until
 
 stack = reused
 

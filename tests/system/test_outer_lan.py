@@ -8,7 +8,8 @@ from collections import Counter
 from itertools import takewhile
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, pings, reused, run, until, until_pinged
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.outer_lan import (
     ADDRESSES,
     DESK,
@@ -21,8 +22,9 @@ from tests.support.scenarios.outer_lan import (
     check_announcements_and_direct_delivery,
     outer_lan,
 )
-from tests.support.scenarios.outsiders import inside
 from tests.support.traffic.frames import packet_socket, socket_in
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 from vswitchctl.drivers.openflow.arp_limit import MAX_REQUESTS
 from vswitchctl.pipeline.tables import OUTER_LEARNED
 

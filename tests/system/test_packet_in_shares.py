@@ -10,8 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import inside
+from tests.support.traffic.pings import pings
+from tests.support.waiting import until
 
 stack = reused
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, ping, pings, reused, run, until
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import process
-from tests.support.scenarios.outsiders import inside
 from tests.support.scenarios.path_mtu import (
     BRANCH,
     DESK,
@@ -24,6 +24,8 @@ from tests.support.scenarios.path_mtu import (
     learned,
     learns_path_mtu,
 )
+from tests.support.traffic.pings import ping, pings
+from tests.support.waiting import until
 
 stack = reused
 

@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import PATIENCE, run, until
+from tests.support.commands import run
 from tests.support.daemon.two_hosts import Host, two_hosts
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.pki import authority as certificates
 from vswitchctl.pki.authority import Directory
 

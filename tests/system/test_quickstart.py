@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, machine, until
+from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 QUICKSTART = ROOT / "scripts/quickstart"
 SECONDS = 900

@@ -6,7 +6,8 @@ import os
 from pathlib import Path
 
 from tests.support.daemon.external_app import BAD_PORT, install
-from tests.support.daemon.stack import Stack, until
+from tests.support.daemon.stack import Stack
+from tests.support.waiting import until
 
 FINE = "name: fine\nnodes:\n  br-fine: {kind: bridge}\n"
 ODD = "name: odd\nnodes:\n  odd-one: {kind: bridge}\n"

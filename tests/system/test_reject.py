@@ -10,7 +10,8 @@ import pytest
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, ping, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
@@ -24,6 +25,8 @@ from tests.support.scenarios.acl import (
     server,
 )
 from tests.support.scenarios.reject import closes_at_once, example, told
+from tests.support.traffic.pings import ping
+from tests.support.waiting import until
 
 __all__ = ["told"]
 

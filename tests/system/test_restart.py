@@ -15,10 +15,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.servers import PIDFILES, server_pid
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.daemon.stack import Stack, reused
 from tests.support.printed_lines import Lines
 from tests.support.traffic.pings import unanswered
+from tests.support.waiting import until
 
 stack = reused
 

@@ -12,9 +12,11 @@ import pytest
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, ping, pings, reused, run, until_pinged
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import SILENCE, ask, server
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.scenarios.outsiders import outsider
+from tests.support.traffic.pings import ping, pings, until_pinged
 
 stack = reused
 

@@ -14,9 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, kill, pings, run, until, until_pinged
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.dhcp_network import SERVICES, service_directory
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.scenarios.outsiders import outsider
 from tests.support.scenarios.service_isolation import (
     DECLINE,
     SENDER,
@@ -33,6 +34,8 @@ from tests.support.scenarios.service_isolation import (
 from tests.support.traffic import dhcp_clients, frames
 from tests.support.traffic.dhcp_clients import Dhcp6Client, dhcp4_message, lease_ipv4
 from tests.support.traffic.frames import Host, socket_in
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.service_limits import assert_confined, confining
-from tests.support.daemon.stack import Stack, as_before, kill, run, until
+from tests.support.daemon.stack import Stack, as_before, kill
+from tests.support.waiting import until
 
 PRELUDE = """
 import ctypes, errno, os, socket, sys

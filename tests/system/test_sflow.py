@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.daemon.stack import Stack, reused, run, until, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.outsiders import outsider
 from tests.support.scenarios.sflow import (
     BRIDGE,
@@ -20,7 +21,9 @@ from tests.support.scenarios.sflow import (
     set_host_address,
     write_topology,
 )
+from tests.support.traffic.pings import until_pinged
 from tests.support.traffic.sflow_collector import collecting
+from tests.support.waiting import until
 
 stack = reused
 LOOPBACK = "127.0.0.1"

@@ -10,8 +10,10 @@ import httpx
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, pings, reused, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.scenarios.acl import apply_lan, example
+from tests.support.traffic.pings import pings
 
 stack = reused
 

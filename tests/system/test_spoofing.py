@@ -14,13 +14,16 @@ from pathlib import Path
 import pytest
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, reused, run, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
 from tests.support.traffic.icmpv6_types import MLD2, NA, NS, RA, REDIRECT, RS
+from tests.support.traffic.pings import until_addressed
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
+from tests.support.waiting import until
 from vswitchctl.topology.load import load_text
 
 stack = reused

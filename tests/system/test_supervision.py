@@ -7,8 +7,10 @@ import re
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return, server_pid
-from tests.support.daemon.stack import Stack, machine, run, until
+from tests.support.daemon.stack import Stack, machine
+from tests.support.waiting import until
 
 FILE = """
 name: kept

@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import httpx
-import pytest
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import (
     CLIENT,
     TALK,
     WEB,
-    apply_lan,
     control,
-    example,
     neighbour,
     pings,
     process,
@@ -27,14 +24,9 @@ from tests.support.scenarios.acl import (
     server,
 )
 from tests.support.scenarios.rate_limits import example as limits
+from tests.support.waiting import until
 
 stack = reused
-
-
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
-    apply_lan(stack, tmp_path / "web-acl.yaml", example())
-    yield stack
 
 
 def lines(stack: Stack) -> list[str]:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
 from tests.support.daemon.traces import traced
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import (
@@ -34,13 +34,6 @@ from vswitchctl.topology.load import load
 stack = reused
 
 
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
-    file = tmp_path / "web-acl.yaml"
-    apply_lan(stack, file, example())
-    yield stack, file
-
-
 @pytest.mark.parametrize("file", ["two-tenants.yaml", "routed.yaml"])
 def test_every_pair_of_an_example_is_traced_as_packets_go(stack: Stack, file: str) -> None:
     stack.apply(TOPOLOGIES / file)
@@ -60,8 +53,8 @@ def test_every_pair_of_an_example_is_traced_as_packets_go(stack: Stack, file: st
 
 @pytest.mark.default
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
-def test_acls_are_traced_as_packets_meet_them(web: tuple[Stack, Path], version: int) -> None:
-    stack, _ = web
+def test_acls_are_traced_as_packets_meet_them(web_acl: tuple[Stack, Path], version: int) -> None:
+    stack, _ = web_acl
     ip = (4, 6)[version]
     with server("web", 80, 8050, 8200), server("client", 80), server("other", 80):
         for source, to, address, port in (
@@ -83,8 +76,8 @@ def test_acls_are_traced_as_packets_meet_them(web: tuple[Stack, Path], version: 
 
 
 @pytest.mark.default
-def test_the_verdict_names_the_rule_and_its_line(web: tuple[Stack, Path]) -> None:
-    stack, file = web
+def test_the_verdict_names_the_rule_and_its_line(web_acl: tuple[Stack, Path]) -> None:
+    stack, file = web_acl
     lines = file.read_text().splitlines()
     acls = {
         name: f"{file}:{lines.index(f'  {name}:', 18) + 1 + rule}"
@@ -105,9 +98,9 @@ def test_the_verdict_names_the_rule_and_its_line(web: tuple[Stack, Path]) -> Non
     assert [line.split()[2] for line in said.stdout.splitlines() if line.startswith("►")] == ["acl_to"]
 
 
-def test_a_connection_under_way_is_traced_as_conntrack_knows_it(web: tuple[Stack, Path]) -> None:
+def test_a_connection_under_way_is_traced_as_conntrack_knows_it(web_acl: tuple[Stack, Path]) -> None:
     """Its rule is taken away: it ends, and its answers end, which a new connection's state would not show."""
-    stack, file = web
+    stack, file = web_acl
     with server("web", 80), process("client", TALK, WEB[0], "80") as talking:
         assert say(talking, "one") == "one"
         peers = run("ip", "netns", "exec", "client", "ss", "-Htn", "dst", f"{WEB[0]}:80")
@@ -151,8 +144,8 @@ def test_lies_and_strangers(stack: Stack) -> None:
     assert refused.returncode == 1 and "did you mean 'nw_src'?" in refused.stderr
 
 
-def test_a_trace_changes_nothing(web: tuple[Stack, Path]) -> None:
-    stack, _ = web
+def test_a_trace_changes_nothing(web_acl: tuple[Stack, Path]) -> None:
+    stack, _ = web_acl
 
     def zones() -> str:
         control = next(stack.rundir.glob("ovs-vswitchd.*.ctl"))

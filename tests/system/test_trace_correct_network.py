@@ -9,9 +9,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, run, running, until, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, running
 from tests.support.daemon.traces import traced
 from tests.support.traffic.background_ping import pinging
+from tests.support.traffic.pings import pings, until_addressed
+from tests.support.waiting import until
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.hosts import build_host_names
 from vswitchctl.diagnostics.tracing.packet import Packet

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import ANSWERED, SILENCE, ask, pings, server
 from tests.support.scenarios.outsiders import outsider

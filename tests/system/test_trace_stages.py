@@ -7,11 +7,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, run, running, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, running
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import SILENCE, ask, server
 from tests.support.scenarios.outsiders import outsider
 from tests.support.trace_output import stage_lines
+from tests.support.traffic.pings import pings
+from tests.support.waiting import until
 
 TOPOLOGY = """\
 name: office

@@ -10,7 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack, reused
+from tests.support.waiting import until
 
 stack = reused
 

@@ -7,8 +7,10 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.support.control_characters import ESCAPED, HOSTILE, assert_is_text
-from tests.support.daemon.stack import PATIENCE, Stack, until, until_pinged
+from tests.support.daemon.stack import Stack
 from tests.support.samples.costly_files import site, subnets, with_nat
+from tests.support.traffic.pings import until_pinged
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.topology import Topology
 from vswitchctl.settings import Settings

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,7 @@ import yaml
 
 from tests.support.daemon.stack import Stack, reused
 from tests.support.paths import TOPOLOGIES
-from tests.support.scenarios.acl import apply_lan, example
+from tests.support.scenarios.acl import example
 
 stack = reused
 
@@ -116,12 +115,6 @@ def test_matrix_traces_and_packets_agree_on_rules_of_all_kinds(stack: Stack, tmp
         "the probe cannot send traffic of type 'sctp 9' through a socket",
         "the probe cannot send traffic of type 'sctp other' through a socket",
     ]
-
-
-@pytest.fixture
-def web(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
-    apply_lan(stack, tmp_path / "web-acl.yaml", example())
-    yield stack
 
 
 @pytest.mark.default

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, pings, reused
+from tests.support.daemon.stack import Stack, reused
+from tests.support.traffic.pings import pings
 
 stack = reused
 

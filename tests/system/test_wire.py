@@ -13,10 +13,13 @@ from ipaddress import ip_address
 import pytest
 from pyroute2 import netns
 
-from tests.support.daemon.stack import PATIENCE, Stack, run, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, Host
 from tests.support.traffic.packets import checksum
+from tests.support.traffic.pings import until_addressed
+from tests.support.waiting import PATIENCE
 
 WIRE = """
 name: wire

@@ -28,3 +28,11 @@ def cli(api: Served, tmp_path: Path) -> CommandLine:
     from tests.support.api.command_line import CommandLine
 
     return CommandLine(api.socket, tmp_path)
+
+
+@pytest.fixture
+def no_daemon(tmp_path: Path) -> CommandLine:
+    """The command line without a daemon."""
+    from tests.support.api.command_line import CommandLine
+
+    return CommandLine(tmp_path / "api.sock", tmp_path)

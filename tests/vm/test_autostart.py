@@ -2,11 +2,11 @@
 
 import shutil
 
-from tests.support.daemon.stack import until
 from tests.support.paths import ROOT
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic
+from tests.support.waiting import until
 
 MACS = {"vm1": "52:54:00:aa:00:01", "vm2": "52:54:00:aa:00:02"}
 ADDRESSES = {"vm1": "10.1.0.1", "vm2": "10.1.0.2"}

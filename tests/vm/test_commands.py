@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, OPEN_VSWITCH, start_network
 from tests.support.vms.nics import nics
+from tests.support.waiting import until
 
 A, B, C, D = (f"52:54:00:aa:00:0{n}" for n in (1, 2, 3, 4))
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.support.daemon.external_app import restart_with_faulty_app
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 HOP = "52:54:00:99:99:99"
 RED = """

@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.paths import ROOT
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 from tests.support.vms.hypervisor import Nic
+from tests.support.waiting import until
 
 MAC = "52:54:00:aa:00:01"
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, TOPOLOGY, A, start_network
 from tests.support.vms.nics import nics
+from tests.support.waiting import until
 
 GUARD = "from vswitchctl.drivers.netlink.bridge_guard import is_guarded, unguard; {}"
 

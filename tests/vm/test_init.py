@@ -8,10 +8,10 @@ from ipaddress import ip_interface, ip_network
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
 from tests.support.vms.virt_install import virt_install
+from tests.support.waiting import until
 
 ROUTER, SERVER, HOST = "10.1.0.1", "203.0.113.80", "10.1.0.20"
 """The LAN has the subnet that init would choose for the VMs if it were free."""

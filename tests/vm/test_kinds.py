@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 A, B = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
 

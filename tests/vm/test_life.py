@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 HEAD = """
 name: t

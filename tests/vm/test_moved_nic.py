@@ -3,8 +3,8 @@
 import os
 import signal
 
-from tests.support.daemon.stack import until
 from tests.support.vms.domain import Nic
+from tests.support.waiting import until
 
 MAC = "52:54:00:aa:00:01"
 ADDRESS = "10.1.0.100"

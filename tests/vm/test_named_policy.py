@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 MAC, FLOATING, VIRTUAL = "52:54:00:aa:00:01", "198.51.100.11", "10.1.0.200"
 TOPOLOGY = """

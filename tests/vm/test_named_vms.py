@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.samples.named_vms import NAMED, edited_text
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 WEB1, APP1 = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
 

@@ -2,8 +2,8 @@
 
 import stat
 
-from tests.support.daemon.stack import until
 from tests.support.vms.domain import Nic
+from tests.support.waiting import until
 
 MAC = "52:54:00:aa:00:01"
 DECLARED_MAC = "52:54:00:aa:00:02"

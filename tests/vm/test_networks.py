@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from tests.support import documents
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, OPEN_VSWITCH, TOPOLOGY, A, start_network
+from tests.support.waiting import until
 
 
 def example() -> str:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 A, B, C = (f"52:54:00:aa:00:0{n}" for n in (1, 2, 3))
 

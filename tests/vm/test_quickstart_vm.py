@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, machine, until
+from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import ROOT
 from tests.support.switch.instances import PR_SET_CHILD_SUBREAPER
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.alone
 

@@ -3,7 +3,7 @@
 import json
 import sys
 
-from tests.support.daemon.stack import run
+from tests.support.commands import run
 from tests.support.paths import ROOT
 
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.documents import blocks
 from tests.support.traffic.frames import packet_socket
 from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
 from tests.support.vms.virt_install import virt_install
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 README = Path(__file__).parents[2] / "README.md"

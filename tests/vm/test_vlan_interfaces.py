@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.waiting import until
 
 MAC = "52:54:00:aa:00:09"
 VLANS = range(101, 151)

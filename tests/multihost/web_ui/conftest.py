@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page
 
-from tests.support.browser import chromium, lab_ui, open_page
+from tests.support.browser import lab_ui, open_page
 from tests.support.lab.labs import Lab
 from tests.support.lab.web_ui_site import SITE
 
@@ -16,24 +16,14 @@ from tests.support.lab.web_ui_site import SITE
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     file = tmp_path_factory.mktemp("site") / "site.yaml"
     file.write_text(SITE)
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         yield lab
-    finally:
-        lab.down()
 
 
 @pytest.fixture(scope="package")
 def site_link(site: Lab) -> Iterator[str]:
     with lab_ui(site.name) as link:
         yield link
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as running_browser:
-        yield running_browser
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser import lab_ui, open_page, show
 from tests.support.browser_editor import apply_and_keep, button, changed_lines, check_view, preview
-from tests.support.daemon.stack import until
 from tests.support.lab.vm_lab import HOST, IPV4, TOPOLOGY, VM, VmLab, running_vm_lab
+from tests.support.waiting import until
 
 HTTP, ECHO = 80, 7
 

@@ -22,9 +22,9 @@ from tests.support.browser_editor import (
     preview,
     replace_text,
 )
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.web_ui_site import SITE
+from tests.support.waiting import until
 
 DENY = "    - {direction: in, action: deny, protocol: tcp, ports: 6379}   # Redis is not in use yet.\n"
 COMMENTED = "# The shop's site.\n" + SITE.replace("  postgres:\n", f"  postgres:\n{DENY}")

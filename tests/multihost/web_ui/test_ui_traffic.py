@@ -13,9 +13,9 @@ from playwright.sync_api import Page, expect
 
 from tests.support.api.rest import rest
 from tests.support.browser import assert_accessible, rows, save_screenshot, show
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.web_ui_site import SITE
+from tests.support.waiting import until
 from tests.support.web_ui_map import drawn, show_path
 from vswitchctl.lab.lab import API_SOCKET
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import tempfile
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from fastapi import FastAPI
 from tests.support.api.memory_service import MemoryService
 from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.rest import by_socket
+from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.pki.tokens import TokenService
@@ -30,13 +30,6 @@ class Served:
     service: MemoryService
     socket: Path
     http: httpx.Client
-
-
-@contextlib.contextmanager
-def short_directory() -> Iterator[Path]:
-    """A directory whose path leaves room for a socket's name (unix(7): 108 bytes)."""
-    with tempfile.TemporaryDirectory(prefix="vsc-") as name:
-        yield Path(name)
 
 
 def http_client(socket: Path) -> httpx.Client:

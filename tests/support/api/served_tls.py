@@ -9,10 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import httpx
+import pytest
 
 from tests.support.api.memory_service import MemoryService
 from tests.support.api.memory_tokens import MemoryTokens
-from tests.support.api.served_api import DEADLINE, http_client, running, short_directory
+from tests.support.api.served_api import DEADLINE, http_client, running
+from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer, Tcp
@@ -99,3 +101,10 @@ def served_tls(limits: ApiLimits | None = None, listen: str = "127.0.0.1:0") -> 
                 )
         finally:
             service.gate.set()
+
+
+@pytest.fixture
+def tls_api() -> Iterator[ServedTls]:
+    """The API over TLS. A test file selects it with `api = tls_api`."""
+    with served_tls() as served:
+        yield served

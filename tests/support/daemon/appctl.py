@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import Stack, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 
 
 def appctl(stack: Stack, *command: str) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, kill, until
+from tests.support.daemon.stack import Stack, kill
+from tests.support.waiting import until
 
 PIDFILES = {
     "intent": "intent.pid",

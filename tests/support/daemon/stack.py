@@ -5,13 +5,11 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
@@ -20,58 +18,16 @@ import httpx
 import pytest
 
 from tests.support.api.rest import rest
+from tests.support.commands import run
 from tests.support.daemon import forked
 from tests.support.daemon.service_limits import confining
 from tests.support.diagnostics import noted_on_failure
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 
 # For `down --purge`, which has the daemon's loop and its apps take networks down.
 forked.IMPORTED += ["vswitchctl.daemon.main", *(app.module for app in entry_points(group="vswitchctl.apps"))]
-
-PATIENCE = scaled(60.0)
-"""Seconds that a wait for something certain may take on a slow machine."""
-
-
-def run(*argv: str, check: bool = True, env: dict[str, str] | None = None) -> str:
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=scaled(120), check=False, env=env)
-    assert done.returncode == 0 or not check, f"{' '.join(argv)}\n{done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def until(true: Callable[[], Any], what: str) -> None:
-    """Ask again and again until it holds: an outside witness has no event to wait for.
-
-    Asking takes some half of the time at most: what is waited for needs the processor, too.
-    """
-    end = (began := time.monotonic()) + PATIENCE
-    while not true():
-        now = time.monotonic()
-        assert now < end, f"not within {PATIENCE} s: {what}"
-        time.sleep(min(1.0, max(0.05, now - began)))
-        began = time.monotonic()
-
-
-def until_addressed(*namespaces: str) -> None:
-    """Wait for the end of duplicate address detection: IPv6 addresses are usable then (RFC 4862)."""
-    shown = [("ip", "-n", name, "-6", "address", "show", "tentative") for name in namespaces]
-    until(lambda: not any(run(*argv) for argv in shown), "duplicate address detection is over")
-
-
-def ping(namespace: str, address: str, *options: str) -> str:
-    """What ping says of one packet."""
-    argv = ("ip", "netns", "exec", namespace, "ping", "-c", "1", "-W", f"{scaled(10):.0f}", *options, address)
-    return run(*argv, check=False)
-
-
-def pings(namespace: str, address: str, *options: str) -> bool:
-    return " 0% packet loss" in ping(namespace, address, *options)
-
-
-def until_pinged(namespace: str, address: str, what: str) -> None:
-    """One packet a second until an answer comes: none that is lost, as the first may be, is waited for."""
-    sending = ("-w", f"{PATIENCE:.0f}")
-    until(lambda: re.search(r" [1-9]\d* received", ping(namespace, address, *sending)), what)
 
 
 def kill(pid: int) -> None:

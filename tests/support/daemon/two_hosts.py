@@ -10,8 +10,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.support.commands import run
 from tests.support.daemon import forked
-from tests.support.daemon.stack import Stack, machine, run, until
+from tests.support.daemon.stack import Stack, machine
+from tests.support.waiting import until
 from vswitchctl.intent.schema_file import schema_path
 
 

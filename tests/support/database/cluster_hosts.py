@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.support.database.authorities import Authority
-from tests.support.switch.instances import short_directory, wait_exit
+from tests.support.paths import short_directory
+from tests.support.switch.instances import wait_exit
 from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.drivers.processes.embedded import Embedded

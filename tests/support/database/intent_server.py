@@ -11,7 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.support.switch.instances import end_process, run, short_directory, wait_exit
+import pytest
+
+from tests.support.commands import run
+from tests.support.paths import short_directory
+from tests.support.switch.instances import end_process, wait_exit
 from vswitchctl.intent.schema_file import DATABASE, schema_path
 
 
@@ -89,3 +93,10 @@ def intent_server(
             yield server
         finally:
             server.end()
+
+
+@pytest.fixture
+def unclustered_server() -> Iterator[IntentServer]:
+    """A private intent database in a file. A test file selects it with `server = unclustered_server`."""
+    with intent_server() as running:
+        yield running

@@ -6,12 +6,12 @@ from typing import Any
 
 import yaml
 
-from tests.support.daemon.stack import until
 from tests.support.documents import topology
 from tests.support.installed.changed_file import changed_file
 from tests.support.installed.site import ECHO_PORT, FORWARDED_PORT, VLANS, Site
 from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.scenarios import bgp
+from tests.support.waiting import until
 
 TRANSIT_VLAN = 105
 ANNOUNCED_ADDRESS = "203.0.113.17"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.support.daemon.stack import until
 from tests.support.installed.site import DATABASE_ADDRESS, ECHO_PORT, Site
 from tests.support.installed.sockets import assert_echoes, connect
+from tests.support.waiting import until
 
 PAYLOAD = "this text is captured"
 

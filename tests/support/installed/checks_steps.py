@@ -6,10 +6,10 @@ import json
 from contextlib import closing
 from typing import Any
 
-from tests.support.daemon.stack import until
 from tests.support.installed.changed_file import changed_file
 from tests.support.installed.site import HTTP_PORT, SITE_ROUTER, Site
 from tests.support.scenarios.health_checks import WebServer, wait_for_targets
+from tests.support.waiting import until
 
 REPLY_TIMEOUT = 10
 """The seconds in which the emulated VMs must serve 16 concurrent requests."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.installed.host import Host
 from tests.support.installed.site import DATABASE_ADDRESS, Site, connect_from_vm, source_address
 from tests.support.installed.sockets import assert_echoes
+from tests.support.waiting import until
 
 PKI = "/var/lib/vswitchctl/pki"
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import yaml
 
-from tests.support.daemon.stack import until
 from tests.support.installed.changed_file import CHANGED_FILE, changed_file
 from tests.support.installed.site import Site, fetch_vm_name
 from tests.support.scenarios.mirrors import recording
+from tests.support.waiting import until
 
 
 def mirror_the_database(document: dict[str, Any]) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 
-from tests.support.daemon.stack import until
 from tests.support.installed.site import (
     DATABASE_ADDRESS,
     FLOATING_IP,
@@ -14,6 +13,7 @@ from tests.support.installed.site import (
     assert_only_echo_is_allowed,
     source_address,
 )
+from tests.support.waiting import until
 from vswitchctl.features.recovery.saved_intent import SAVE_INTERVAL
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.support.daemon.stack import until
 from tests.support.installed.changed_file import changed_file
 from tests.support.installed.site import DATABASE_ADDRESS, HTTP_PORT, Site, fetch_vm_name
 from tests.support.traffic.sflow_collector import Sample, collecting
+from tests.support.waiting import until
 
 
 def export_sflow_samples(site: Site) -> None:

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon.stack import until
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.hypervisors import configure_libvirt, configure_nic
@@ -21,6 +20,7 @@ from tests.support.installed.rack import MANAGEMENT_NIC, Rack
 from tests.support.installed.roots import HYPERVISOR, prepared_root
 from tests.support.installed.sockets import accept, assert_echoes, connect, listen
 from tests.support.installed.vms import Vm, upload_image
+from tests.support.waiting import until
 
 # These values are those of shop.yaml.
 VLANS = {"web": 101, "db": 102, "wan": 104}

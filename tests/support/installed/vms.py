@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 import re
-import select
-import socket
-import time
-from pathlib import Path
 
 from tests.support.installed.host import Host
 from tests.support.vms.console import Console
@@ -47,9 +43,8 @@ class Vm:
         """Connect to the console on the host where the VM now runs, and wait for its shell."""
         self.close()
         self.host = host
-        path = host.path(self._socket)
-        wait_for_shell(path)
-        self._console = Console(path)
+        self._console = Console(host.path(self._socket))
+        self._console.wait_for_shell(BOOT_TIMEOUT)
 
     def run(self, command: str) -> str:
         """Run a command that must succeed in the VM, and return its output."""
@@ -68,17 +63,3 @@ class Vm:
         if self._console:
             self._console.close()
             self._console = None
-
-
-def wait_for_shell(console: Path) -> None:
-    """Press Enter until the prompt appears. The VM may have printed its first prompt before we connected."""
-    deadline = time.monotonic() + BOOT_TIMEOUT
-    output = b""
-    with socket.socket(socket.AF_UNIX) as terminal:
-        terminal.connect(str(console))
-        while b" # " not in output:
-            assert time.monotonic() < deadline, f"the VM shows no prompt:\n{output.decode(errors='replace')}"
-            if select.select([terminal], [], [], 0.5)[0]:
-                output += terminal.recv(4096)
-            else:
-                terminal.sendall(b"\n")

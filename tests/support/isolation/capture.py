@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from tests.support.api.rest import rest
-from tests.support.daemon.stack import PATIENCE
 from tests.support.isolation.generator import interface_name
 from tests.support.isolation.model import Station
 from tests.support.isolation.world import World
+from tests.support.waiting import PATIENCE
 
 _FILE_HEADER_SIZE, _RECORD_HEADER = 24, struct.Struct("8xI4x")
 """A record header contains the length of its frame. See pcap-savefile(5)."""

@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.daemon.stack import PATIENCE
 from tests.support.isolation.capture import capturing
 from tests.support.isolation.generator import SITE_ROUTER, generate
 from tests.support.isolation.listeners import (
@@ -34,6 +33,7 @@ from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, build, par
 from tests.support.isolation.probes import IPV4_BROADCAST, ProbeChooser, Targets, own_tags
 from tests.support.isolation.world import MANAGEMENT_DEVICE, World
 from tests.support.traffic.frames import BROADCAST
+from tests.support.waiting import PATIENCE
 from vswitchctl.time_scale import scaled
 
 MAX_BATCH_FRAMES = 100

@@ -13,10 +13,12 @@ from typing import Any, TypeVar
 
 from pyroute2 import netns
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.isolation.generator import TOPOLOGY_NAME, underlay_hosts
 from tests.support.isolation.model import Address, Example, Network, Station
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 from vswitchctl.lab.lab import LABS, UNDERLAY
 from vswitchctl.lab.machine import Machine
 
@@ -261,9 +263,6 @@ def two_hosts(directory: Path) -> Iterator[World]:
             api_socket=process / "root/run/vswitchctl/api.sock",
         )
 
-    try:
-        lab.up()
+    with lab.running():
         underlay = Namespace(Path(f"/proc/{Machine(LABS / lab.name / UNDERLAY).pid}/ns/net"))
         yield World({name: describe(name) for name in names}, underlay)
-    finally:
-        lab.down()

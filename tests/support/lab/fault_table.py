@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.api.rest import rest
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import PATIENCE
 from tests.support.lab.labs import Lab
 from tests.support.traffic.pings import unanswered
+from tests.support.waiting import PATIENCE
 
 INTERVAL = 0.01
 

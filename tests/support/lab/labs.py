@@ -6,8 +6,10 @@ import json
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
@@ -48,6 +50,15 @@ class Lab:
         with self.starting(*options) as command:
             stdout, stderr = command.communicate(timeout=scaled(280))
         assert command.returncode == 0, f"lab up\n{stdout}{stderr}"
+
+    @contextmanager
+    def running(self, *options: str) -> Iterator[Self]:
+        """Start the lab with these options of `lab up`, and remove it at the end of the block."""
+        try:
+            self.up(*options)
+            yield self
+        finally:
+            self.down()
 
     @property
     def _path(self) -> str:

@@ -18,12 +18,8 @@ PKI = "/var/lib/vswitchctl/pki"
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     file = tmp_path_factory.mktemp("remote") / "site.json"
     file.write_text(json.dumps(encrypted_site(encryption="none")))
-    lab = Lab(file)
-    try:
-        lab.up()
+    with Lab(file).running() as lab:
         yield lab
-    finally:
-        lab.down()
 
 
 def status_of(lab: Lab, request: GrantedRequest, secret: str = "") -> int:

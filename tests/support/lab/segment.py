@@ -10,9 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.commands import run
 from tests.support.daemon import forked
-from tests.support.daemon.stack import Stack, machine, run, until
+from tests.support.daemon.stack import Stack, machine
 from tests.support.diagnostics import noted_on_failure
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 HOSTS = ("hv1", "hv2", "hv3")
@@ -39,10 +41,6 @@ class Host(Stack):
     def vswitchd(self) -> Path:
         """Its control socket."""
         return next(self.rundir.glob("ovs-vswitchd.*.ctl"))
-
-
-def inside(namespace: str, *argv: str, check: bool = True) -> str:
-    return run("ip", "netns", "exec", namespace, *argv, check=check)
 
 
 def each(hosts: Iterable[Host], *arguments: str) -> None:

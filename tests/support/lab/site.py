@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
+from tests.support.waiting import until
 from vswitchctl.lab.lab import LABS, UNDERLAY
 from vswitchctl.lab.machine import Machine
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon.stack import until
 from tests.support.lab.segment import HOSTS, Host
+from tests.support.waiting import until
 
 
 def topology(underlay: str, encapsulation: str, spine: bool = False) -> dict[str, Any]:

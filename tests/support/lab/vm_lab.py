@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain
+from tests.support.waiting import until
 
 HOST = "hv1"
 VM, MAC = "web1", "52:54:00:aa:00:01"

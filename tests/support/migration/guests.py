@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain
+from tests.support.waiting import until
 
 HYPERVISORS = ("hv1", "hv2")
 

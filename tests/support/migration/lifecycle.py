@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import libvirt
 
-from tests.support.daemon.stack import PATIENCE
+from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.libvirt import events
 from vswitchctl.lab.libvirt import SOCKET
 from vswitchctl.lab.machine import Machine

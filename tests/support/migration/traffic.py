@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.peer import ANSWERED, DENIED, PORT
 from tests.support.vms.console import Console
+from tests.support.waiting import until
 
 PEER = Path(__file__).with_name("peer.py")
 PEERS = {"4": "10.1.0.3", "6": "fd00:1::3"}

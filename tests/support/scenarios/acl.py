@@ -12,7 +12,8 @@ from pathlib import Path
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, run
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from vswitchctl.time_scale import scaled
 
 ANSWERED, SILENCE = scaled(30.0), 1.5

@@ -12,7 +12,9 @@ from typing import Any
 import yaml
 
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import PATIENCE, Stack, pings, until, until_addressed
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import pings, until_addressed
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.time_scale import scaled
 

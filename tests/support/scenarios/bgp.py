@@ -9,9 +9,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import PATIENCE, Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.documents import block, topology
 from tests.support.installed.sockets import accept, connect, listen
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.time_scale import scaled
 
 SITE_CONFIGURATION = block("bird", "router id 10.255.0.3;")

@@ -9,7 +9,8 @@ from contextlib import AbstractContextManager
 from itertools import product
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, pings, run, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.traffic.captures import (
     ECHO_REPLY,
     ECHO_REQUEST,
@@ -18,6 +19,7 @@ from tests.support.traffic.captures import (
     read_echoes,
     started,
 )
+from tests.support.traffic.pings import pings, until_pinged
 
 TOPOLOGY = """
 name: seen

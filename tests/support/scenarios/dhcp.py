@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.support.daemon.stack import run
+from tests.support.commands import run
 
 
 def script(directory: Path) -> tuple[Path, Path]:

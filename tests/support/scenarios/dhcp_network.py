@@ -6,7 +6,8 @@ import contextlib
 import json
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, until_addressed
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import until_addressed
 
 SERVICES = Path("/run/vswitchctl-dhcp")
 GATEWAY = "10.1.0.1"

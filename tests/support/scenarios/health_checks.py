@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, until
+from tests.support.daemon.stack import Stack
 from tests.support.installed.sockets import assert_echoes, listen, open_socket
 from tests.support.scenarios.outsiders import outsider
+from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 
 TOPOLOGY = """

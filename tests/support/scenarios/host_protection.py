@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, run, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.traffic import frames
 from tests.support.traffic.host_stack import frames_for_the_host, listening, macs_of
+from tests.support.traffic.pings import until_pinged
 
 TOPOLOGY = """
 name: guarded

@@ -9,8 +9,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, pings, run, until, until_addressed, until_pinged
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet, packet_socket
+from tests.support.traffic.pings import pings, until_addressed, until_pinged
+from tests.support.waiting import until
 from vswitchctl.drivers.processes.unixctl import Unixctl
 
 TOPOLOGY = """

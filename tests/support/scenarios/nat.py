@@ -11,11 +11,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon.stack import Stack, run, until_pinged
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.frames import packet_socket, socket_in
 from tests.support.traffic.packets import checksum
+from tests.support.traffic.pings import until_pinged
 
 FILE = TOPOLOGIES / "nat.yaml"
 RED1, RED2, BLUE1, BLUE2 = "nat-red1", "nat-red2", "nat-blue1", "nat-blue2"

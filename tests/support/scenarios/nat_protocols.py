@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, until_pinged
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import FAR, outside
 from tests.support.traffic.frames import socket_in, udp
+from tests.support.traffic.pings import until_pinged
 
 TOPOLOGY = """
 name: protocols

@@ -9,9 +9,11 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import FAR, FILE, RED2
 from tests.support.traffic.frames import socket_in
+from tests.support.waiting import until
 
 PORT = 4500
 

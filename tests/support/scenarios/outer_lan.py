@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, pings, run, until_pinged
-from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.commands import inside, run
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.frames import octets, packet_socket
+from tests.support.traffic.pings import pings, until_pinged
 from vswitchctl.model.document.derived_macs import gateway_mac
 
 DESK, PUBLIC, FLOATING = "198.51.100.50", "198.51.100.60", "198.51.100.20"

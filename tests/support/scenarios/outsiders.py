@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.support.daemon.stack import run
+from tests.support.commands import inside, run
 from tests.support.scenarios.acl import ANSWERED
 
 
@@ -24,10 +24,6 @@ def outsider(name: str, device: str, address: str, master: str | None = None) ->
     finally:
         run("ip", "link", "del", device, check=False)
         run("ip", "netns", "del", name)
-
-
-def inside(*argv: str, namespace: str, check: bool = True) -> str:
-    return run("ip", "netns", "exec", namespace, *argv, check=check)
 
 
 def reaches(namespace: str, address: str, patience: float = ANSWERED) -> bool:

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.support.daemon.stack import ping, pings
-from tests.support.scenarios.outsiders import inside
+from tests.support.commands import inside
+from tests.support.traffic.pings import ping, pings
 
 DESK, MIRROR = ("10.2.0.11", "fd00:2::11"), ("10.1.0.12", "fd00:1::12")
 GATEWAY, BRANCH = ("10.1.0.1", "fd00:1::1"), ("10.9.0.2", "fd00:9::2")

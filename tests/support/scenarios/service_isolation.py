@@ -8,11 +8,13 @@ import socket
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, run, until_addressed
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.dhcp_network import service_directory
 from tests.support.traffic import frames
 from tests.support.traffic.dhcp_clients import dhcp4_message, resolve
 from tests.support.traffic.frames import Host
+from tests.support.traffic.pings import until_addressed
 
 SENDER = Host("sender", "02:00:00:00:00:11", "10.1.0.11", "fd00:1::11")
 VICTIM = Host("victim", "02:00:00:00:00:12", "10.1.0.12", "fd00:1::12")

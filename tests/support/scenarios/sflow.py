@@ -12,10 +12,12 @@ from typing import Any
 import yaml
 
 from tests.support import documents
-from tests.support.daemon.stack import Stack, run, until
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
 from tests.support.installed.sockets import open_socket
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.sflow_collector import Collector, Sample, collecting
+from tests.support.waiting import until
 
 BRIDGE = "br-sampled"
 HOST, COLLECTOR = "192.0.2.1", "192.0.2.9"

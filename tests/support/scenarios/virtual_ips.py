@@ -6,9 +6,9 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from tests.support.daemon.stack import PATIENCE
-from tests.support.scenarios.outsiders import inside
+from tests.support.commands import inside
 from tests.support.traffic import frames
+from tests.support.waiting import PATIENCE
 from vswitchctl.time_scale import scaled
 
 FLOATING = {4: "10.1.0.100", 6: "fd00:1::100"}

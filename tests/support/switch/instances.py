@@ -9,45 +9,26 @@ import contextlib
 import ctypes
 import os
 import secrets
-import shutil
 import signal
-import subprocess
-import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 
 from pyroute2 import netns
 
+from tests.support.commands import run
+from tests.support.paths import short_directory
 from vswitchctl.drivers.processes import pidfile
 
 SCHEMA_DIR = Path("/usr/share/openvswitch")
-COMMAND_SECONDS = 60
 PR_SET_CHILD_SUBREAPER = 36  # prctl(2)
 
 # Daemons detach. Where init reaps nothing (containers) they would stay as zombies, so we become their parent.
 ctypes.CDLL(None, use_errno=True).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def run(*argv: str, env: Mapping[str, str] | None = None, check: bool = True) -> str:
-    """The output of a command; on failure an AssertionError that holds what it said."""
-    done = subprocess.run(argv, env=env, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False)
-    assert done.returncode == 0 or not check, f"{' '.join(argv)}\n{done.stdout}{done.stderr}"
-    return done.stdout
-
-
 def unique(prefix: str) -> str:
     """A name that no parallel test run has: at most 15 characters where the prefix has at most 7."""
     return f"{prefix}{secrets.token_hex(4)}"
-
-
-@contextlib.contextmanager
-def short_directory() -> Iterator[Path]:
-    """A private directory with a path short enough for Unix sockets (108 bytes, unix(7))."""
-    path = Path(tempfile.mkdtemp(prefix="vt", dir="/tmp"))
-    try:
-        yield path
-    finally:
-        shutil.rmtree(path, ignore_errors=True)
 
 
 def wait_exit(pid: int, seconds: float) -> bool:

@@ -6,13 +6,14 @@ import contextlib
 import json
 import secrets
 import threading
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from tests.support.switch.instances import HostNamespace, host_namespace, run, unique
+from tests.support.commands import run
+from tests.support.switch.instances import HostNamespace, host_namespace, unique
+from tests.support.waiting import until
 from vswitchctl.drivers.netlink import NetlinkDriver, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.driver import BEING_REMOVED
@@ -32,21 +33,11 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.device_diff import WiringPlan, plan_wiring
 
 NETNS = Path("/run/netns")
-PATIENCE = 30.0
-"""Seconds that something certain may take on a slow machine."""
 
 NAMES = f"v{secrets.token_hex(2)}"
 """How namespaces of this process are called: other processes have theirs under the same directory."""
 
 NO_OVS = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
-
-
-def until(true: Callable[[], Any], what: str) -> None:
-    """Ask an outside witness again and again until it holds."""
-    end = time.monotonic() + PATIENCE
-    while not true():
-        assert time.monotonic() < end, f"not within {PATIENCE} s: {what}"
-        time.sleep(0.01)
 
 
 class Host:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 
-from tests.support.daemon.stack import run
+from tests.support.commands import run
 from tests.support.switch.instances import Ovs, host_namespace, open_vswitch
 
 OUTSIDE = "10.9.0.254"

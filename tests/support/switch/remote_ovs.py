@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.support.daemon.stack import run, until
+from tests.support.commands import run
+from tests.support.waiting import until
 
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
 DATABASE = 6640

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.daemon.stack import PATIENCE, run, until
+from tests.support.commands import run
 from tests.support.lab.labs import Lab
+from tests.support.waiting import PATIENCE, until
 
 ECHO_REPLY, ECHO_REQUEST = 0, 8
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from tests.support.switch.instances import HostNamespace, run, unique
+from tests.support.commands import run
+from tests.support.switch.instances import HostNamespace, unique
 from vswitchctl.model.topology import Topology
 
 MAC = "02:00:00:00:0a:01"

@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.daemon.stack import PATIENCE, run, until
+from tests.support.commands import run
+from tests.support.waiting import PATIENCE, until
 
 
 class Sample(NamedTuple):

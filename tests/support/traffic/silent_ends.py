@@ -10,20 +10,13 @@ import socket
 import struct
 import threading
 import time
-from collections.abc import Callable
 
 from tests.support.switch.instances import HostNamespace
+from tests.support.waiting import until
 
 SECONDS = 30
 PERIOD = 0.005
 FRAME = struct.Struct("!Q")
-
-
-def until(true: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + SECONDS
-    while not true():
-        assert time.monotonic() < deadline, what
-        time.sleep(PERIOD)
 
 
 class Stream:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import secrets
 import select
 import socket
 import time
 from pathlib import Path
+
+from tests.support.waiting import until
 
 PATIENCE = 90.0
 """Seconds that a guest may take for anything on a busy machine: it is emulated."""
@@ -24,13 +27,13 @@ class Console:
     @classmethod
     def when_there(cls, path: Path) -> Console:
         """That of a guest which starts meanwhile: what it says while nothing is connected is lost."""
-        end = time.monotonic() + PATIENCE
-        while True:
-            try:
+
+        def connect() -> Console | None:
+            with contextlib.suppress(FileNotFoundError, ConnectionRefusedError):
                 return cls(path)
-            except (FileNotFoundError, ConnectionRefusedError) as error:
-                assert time.monotonic() < end, f"no guest serves {path}: {error}"
-                time.sleep(0.05)
+            return None
+
+        return until(connect, f"a guest serves {path}", PATIENCE)
 
     def wait_for(self, text: str) -> str:
         """What came up to and with this text."""
@@ -48,9 +51,9 @@ class Console:
         before, _, self._text = self._text.partition(text)
         return before + text
 
-    def wait_for_shell(self) -> None:
+    def wait_for_shell(self, seconds: float = PATIENCE) -> None:
         """Wait for a prompt. Use this if the VM may have booted before the console was connected."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + seconds
         while " # " not in self._text:
             assert time.monotonic() < end, f"the VM shows no prompt:\n{self._text}"
             if select.select([self._socket], [], [], 1)[0]:

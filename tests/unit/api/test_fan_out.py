@@ -17,7 +17,8 @@ import pytest
 
 from tests.support.api.memory_service import MemoryService, Stored
 from tests.support.api.memory_tokens import MemoryTokens
-from tests.support.api.served_api import http_client, running, short_directory, topology
+from tests.support.api.served_api import http_client, running, topology
+from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import settled
 from vswitchctl.api.http.server import ApiServer

@@ -13,8 +13,10 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.api.served_api import DEADLINE, document, http_client, new_app, running, short_directory
+from tests.support.api.served_api import DEADLINE, document, http_client, new_app, running
 from tests.support.api.served_tls import ServedTls, served_tls
+from tests.support.paths import short_directory
+from tests.support.waiting import until
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.model.views.flows import FlowView
@@ -206,8 +208,15 @@ def test_one_peer_has_so_many_connections_and_no_more() -> None:
             assert root.get("/hosts").status_code == 200, "another listener is another matter"
         held.close()
         with api.client(api.secret()) as http:
-            answer = until(lambda: http.get("/hosts"))
-    assert answer.status_code == 200
+            assert (
+                until(lambda: try_get(http, "/hosts"), "the server accepts a connection").status_code == 200
+            )
+
+
+def try_get(http: httpx.Client, path: str) -> httpx.Response | None:
+    with contextlib.suppress(httpx.TransportError):
+        return http.get(path)
+    return None
 
 
 def closed(connect: Callable[[], object]) -> bool:
@@ -216,13 +225,3 @@ def closed(connect: Callable[[], object]) -> bool:
     except (ConnectionError, ssl.SSLError):
         return True
     return False
-
-
-def until(ask: Callable[[], httpx.Response]) -> httpx.Response:
-    deadline = time.monotonic() + DEADLINE
-    while True:
-        try:
-            return ask()
-        except httpx.TransportError:
-            assert time.monotonic() < deadline
-            time.sleep(PACE)

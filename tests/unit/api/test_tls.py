@@ -7,14 +7,13 @@ import os
 import socket
 import ssl
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import httpx
 import pytest
 
-from tests.support.api.served_api import DEADLINE, document, new_app, short_directory
-from tests.support.api.served_tls import ServedTls, host_files, served_tls
+from tests.support.api.served_api import DEADLINE, document, new_app
+from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
 from vswitchctl.api.http.server import ApiServer, Tcp
 from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address
 from vswitchctl.errors import Conflict, UserError
@@ -30,21 +29,12 @@ def events(operation: str) -> str:
     return f"/operations/{operation}/events?wait={DEADLINE}"
 
 
-@pytest.fixture
-def api() -> Iterator[ServedTls]:
-    with served_tls() as served:
-        yield served
+api = tls_api
 
 
 @pytest.fixture
-def directory() -> Iterator[Path]:
-    with short_directory() as made:
-        yield made
-
-
-@pytest.fixture
-def files(directory: Path) -> authority.Directory:
-    return host_files(directory / "pki")
+def files(short_tmp: Path) -> authority.Directory:
+    return host_files(short_tmp / "pki")
 
 
 def bind(directory: Path, files: authority.Directory, address: str = "127.0.0.1:0") -> ApiServer:
@@ -146,8 +136,8 @@ def test_a_stream_ends_when_its_token_expires(api: ServedTls) -> None:
         list(answer.iter_lines())
 
 
-def test_another_authority_vouches_for_nobody(api: ServedTls, directory: Path) -> None:
-    context = ssl.create_default_context(cafile=host_files(directory).ca)
+def test_another_authority_vouches_for_nobody(api: ServedTls, short_tmp: Path) -> None:
+    context = ssl.create_default_context(cafile=host_files(short_tmp).ca)
     with pytest.raises(httpx.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
         httpx.get(f"{api.url}/api/v1/hosts", verify=context)
 
@@ -213,41 +203,41 @@ def test_a_cipher_without_forward_secrecy_or_integrity_is_refused(api: ServedTls
 # -- what is refused at the start --------------------------------------------------------------------------
 
 
-def test_a_key_that_others_can_read_is_refused(directory: Path, files: authority.Directory) -> None:
+def test_a_key_that_others_can_read_is_refused(short_tmp: Path, files: authority.Directory) -> None:
     files.key.chmod(0o644)
     with pytest.raises(UserError, match="mode 0644") as refused:
-        bind(directory, files)
+        bind(short_tmp, files)
     assert refused.value.remedy == f"to restrict access, run: chmod 0600 {files.key}"
 
 
 @pytest.mark.default  # It needs root.
-def test_a_key_of_somebody_else_is_refused(directory: Path, files: authority.Directory) -> None:
+def test_a_key_of_somebody_else_is_refused(short_tmp: Path, files: authority.Directory) -> None:
     os.chown(files.key, 65534, -1)
     with pytest.raises(UserError, match="belongs to user ID 65534"):
-        bind(directory, files)
+        bind(short_tmp, files)
 
 
-def test_no_certificate_is_refused(directory: Path, files: authority.Directory) -> None:
+def test_no_certificate_is_refused(short_tmp: Path, files: authority.Directory) -> None:
     files.certificate.unlink()
     with pytest.raises(UserError, match="api_listen needs a certificate") as refused:
-        bind(directory, files)
+        bind(short_tmp, files)
     assert "vswitchctl pki init" in refused.value.remedy
-    assert not (directory / "api.sock").exists()
+    assert not (short_tmp / "api.sock").exists()
 
 
-def test_a_key_of_another_certificate_is_refused(directory: Path, files: authority.Directory) -> None:
-    files.key.write_bytes(host_files(directory / "other").key.read_bytes())
+def test_a_key_of_another_certificate_is_refused(short_tmp: Path, files: authority.Directory) -> None:
+    files.key.write_bytes(host_files(short_tmp / "other").key.read_bytes())
     with pytest.raises(UserError, match=r"cannot load the certificate .* with the private key"):
-        bind(directory, files)
+        bind(short_tmp, files)
 
 
-def test_an_address_that_is_taken_is_a_conflict(directory: Path, files: authority.Directory) -> None:
+def test_an_address_that_is_taken_is_a_conflict(short_tmp: Path, files: authority.Directory) -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as taken,
         pytest.raises(Conflict, match="Address already in use"),
     ):
-        bind(directory, files, f"127.0.0.1:{taken.getsockname()[1]}")
-    assert not (directory / "api.sock").exists()
+        bind(short_tmp, files, f"127.0.0.1:{taken.getsockname()[1]}")
+    assert not (short_tmp / "api.sock").exists()
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "2001:db8::1"])

@@ -14,15 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.api.served_api import (
-    DEADLINE,
-    document,
-    http_client,
-    new_app,
-    running,
-    served_api,
-    short_directory,
-)
+from tests.support.api.served_api import DEADLINE, document, http_client, new_app, running, served_api
+from tests.support.paths import short_directory
 from vswitchctl.api.http.server import ApiServer, PeerCheckedProtocol, bind_socket
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import SOCKET_PATH_MAX

@@ -15,7 +15,8 @@ import pytest
 from fastapi import FastAPI
 
 from tests.support.api.command_line import COMMAND, CommandLine, Result, plain, read_all, terminal
-from tests.support.api.served_api import DEADLINE, Served, running, served_api, short_directory
+from tests.support.api.served_api import DEADLINE, Served, running, served_api
+from tests.support.paths import short_directory
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.cli.common.document import MAX_YAML_BYTES, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
@@ -34,11 +35,6 @@ def one_line(result: Result) -> str:
     assert result.err.endswith("\n") and result.err.count("\n") == 1, result.err
     assert "Traceback" not in result.err
     return result.err.removesuffix("\n")
-
-
-@pytest.fixture
-def no_daemon(tmp_path: Path) -> CommandLine:
-    return CommandLine(tmp_path / "api.sock", tmp_path)
 
 
 @pytest.mark.parametrize(

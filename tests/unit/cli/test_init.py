@@ -6,7 +6,6 @@ import json
 import shlex
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
-from pathlib import Path
 from typing import Any
 
 import jsonschema
@@ -192,40 +191,34 @@ def test_a_harmful_option_is_refused(options: dict[str, Any], message: str) -> N
         written(HOSTS["static address"], **options)
 
 
-@pytest.fixture
-def cli(tmp_path: Path) -> CommandLine:
-    """Return a command line without a daemon."""
-    return CommandLine(tmp_path / "api.sock", tmp_path)
-
-
-def test_init_writes_the_file_and_its_schema_and_overwrites_neither(cli: CommandLine) -> None:
-    file, schema = cli.directory / "topology.yaml", cli.directory / "topology.schema.json"
-    result = cli.run("init")
+def test_init_writes_the_file_and_its_schema_and_overwrites_neither(no_daemon: CommandLine) -> None:
+    file, schema = no_daemon.directory / "topology.yaml", no_daemon.directory / "topology.schema.json"
+    result = no_daemon.run("init")
     assert (result.code, result.err) == (0, "") and "vswitchctl apply topology.yaml" in result.out
     assert file.read_text().startswith("# yaml-language-server: $schema=./topology.schema.json\n")
     assert schema.read_text() == json_schema_text()
-    assert cli.run("validate", "--strict", "topology.yaml").code == 0
+    assert no_daemon.run("validate", "--strict", "topology.yaml").code == 0
     file.write_text("mine")
     schema.write_text("mine")
-    result = cli.run("init")
+    result = no_daemon.run("init")
     assert result.code == 1 and "--force" in result.err
-    assert "topology.schema.json was kept" in cli.run("init", "other.yaml").err
+    assert "topology.schema.json was kept" in no_daemon.run("init", "other.yaml").err
     assert file.read_text() == schema.read_text() == "mine"
-    assert cli.run("init", "--force").code == 0
+    assert no_daemon.run("init", "--force").code == 0
     assert "name: local" in file.read_text() and schema.read_text() == json_schema_text()
 
 
-def test_a_dash_prints_the_file_and_writes_nothing(cli: CommandLine) -> None:
-    result = cli.run("init", "-", "--template", "overlay", "--hosts", "a=fd00::1/64,b=fd00::2/64")
+def test_a_dash_prints_the_file_and_writes_nothing(no_daemon: CommandLine) -> None:
+    result = no_daemon.run("init", "-", "--template", "overlay", "--hosts", "a=fd00::1/64,b=fd00::2/64")
     assert load_text(result.out, "yaml").require().hosts["b"].address == "fd00::2/64"
-    assert list(cli.directory.iterdir()) == []
+    assert list(no_daemon.directory.iterdir()) == []
 
 
-def test_the_next_commands_quote_the_path(cli: CommandLine) -> None:
-    (cli.directory / "-my $site").mkdir()
-    output = cli.run("init", "--", "-my $site/a b.yml").out
+def test_the_next_commands_quote_the_path(no_daemon: CommandLine) -> None:
+    (no_daemon.directory / "-my $site").mkdir()
+    output = no_daemon.run("init", "--", "-my $site/a b.yml").out
     (command,) = (shlex.split(line) for line in output.splitlines() if "vswitchctl plan" in line)
-    assert cli.run("validate", *command[2:]).code == 0
+    assert no_daemon.run("validate", *command[2:]).code == 0
 
 
 @pytest.mark.parametrize(
@@ -244,7 +237,7 @@ def test_the_next_commands_quote_the_path(cli: CommandLine) -> None:
         ("--interface x0 --outside-address 10.0.0.5/24 --next-hop 10.0.1.1", "is not in the outside subnet"),
     ],
 )
-def test_bad_input_writes_nothing(cli: CommandLine, arguments: str, message: str) -> None:
-    result = cli.run("init", *shlex.split(arguments))
+def test_bad_input_writes_nothing(no_daemon: CommandLine, arguments: str, message: str) -> None:
+    result = no_daemon.run("init", *shlex.split(arguments))
     assert result.code == 1 and message in result.err, result.err
-    assert list(cli.directory.iterdir()) == []
+    assert list(no_daemon.directory.iterdir()) == []

@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import json
 import stat
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.support.api.command_line import CommandLine, Result, plain
-from tests.support.api.served_tls import ServedTls, host_files, served_tls
+from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
 from tests.support.api.shared_host import fill
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.model.views.tokens import Role
 
-
-@pytest.fixture
-def api() -> Iterator[ServedTls]:
-    with served_tls() as served:
-        yield served
+api = tls_api
 
 
 @pytest.fixture

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import pytest
-
 from tests.support.database.clients import SECONDS, Open, connect, lans
-from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.database.intent_server import unclustered_server
 from vswitchctl.cluster.api_errors import error_from_problem
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
@@ -25,10 +22,7 @@ from vswitchctl.reconcile.snapshot import Snapshot
 __all__ = ["connect"]
 
 
-@pytest.fixture
-def server() -> Iterator[IntentServer]:
-    with intent_server() as running:
-        yield running
+server = unclustered_server
 
 
 def test_a_request_that_a_busy_daemon_reads_too_late_can_be_repeated() -> None:

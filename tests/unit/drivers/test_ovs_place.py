@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import socket
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -34,13 +32,6 @@ def test_the_daemon_s_unit_starts_after_either_service() -> None:
     lines = dict(line.split("=", 1) for line in text.splitlines() if line.startswith(("Wants", "After")))
     for unit in ovs_place.UNITS:
         assert unit in lines["Wants"].split() and unit in lines["After"].split()
-
-
-@pytest.fixture
-def short_tmp() -> Iterator[Path]:
-    """A path that a socket's name may have: unix(7)."""
-    with tempfile.TemporaryDirectory(prefix="vt", dir="/tmp") as directory:
-        yield Path(directory)
 
 
 def listening(path: Path) -> socket.socket:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from types import SimpleNamespace
 
-from tests.support.daemon.stack import until
+from tests.support.waiting import until
 from vswitchctl.drivers.processes import supervisor
 from vswitchctl.drivers.processes.restart_log import RestartLog
 

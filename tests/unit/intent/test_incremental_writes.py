@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from random import Random
@@ -12,11 +11,11 @@ from typing import Any
 import pytest
 
 from tests.support.call_counts import calls
+from tests.support.commands import run
 from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, rich
-from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.samples import many_vms
 from tests.support.samples.named_vms import member, named
-from tests.support.switch.instances import run
 from vswitchctl.intent import replica, write_command
 from vswitchctl.intent.changed_rows import rebuild_rows
 from vswitchctl.intent.rows import Part
@@ -34,10 +33,7 @@ NAMESPACE = Namespace.model_validate(
 )
 
 
-@pytest.fixture
-def server() -> Iterator[IntentServer]:
-    with intent_server() as running:
-        yield running
+server = unclustered_server
 
 
 @pytest.fixture

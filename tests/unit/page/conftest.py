@@ -12,16 +12,10 @@ from playwright.sync_api import Browser, Page
 
 from tests.support.api.memory_service import Stored
 from tests.support.api.served_tls import ServedTls, served_tls
-from tests.support.browser import chromium, open_page
+from tests.support.browser import open_page
 from tests.support.paths import TOPOLOGIES
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as running_browser:
-        yield running_browser
 
 
 @pytest.fixture
