@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from typing import Annotated
 
 import pytest
 from pydantic import create_model
 
-from tests.support.paths import ROOT
+from tests.support.promises.promise_list import Promise, promises_up_to, read_releases
 from vswitchctl import __version__
 from vswitchctl.model.document.declaration import Model, Quantity, declared_keys, key, nested_models
 from vswitchctl.model.document.releases import parse_version
@@ -19,9 +18,9 @@ from vswitchctl.topology.load import load_text
 from vswitchctl.topology.single_node import node_issues
 
 RECORDS = {
-    path.parent.name: version
-    for path in (ROOT / "tests/compat").glob("*/openapi.json")
-    if (version := parse_version(json.loads(path.read_text())["info"]["version"])) >= (0, 2, 0)
+    record: version
+    for record, text in read_releases().items()
+    if (version := parse_version(text)) >= (0, 2, 0)
 }
 """The recorded releases. Several builds with different keys had the version 0.1.0, so they are left out."""
 
@@ -41,12 +40,11 @@ class FutureTopology(Topology):
 
 def keys_without_release(root: Model, record: str) -> Iterator[str]:
     """Yield the keys that a recorded release lacks, unless they or an outer key declare a later release."""
-    schema = json.loads((ROOT / "tests/compat" / record / "topology.schema.json").read_text())
-    definitions, models = {**schema["$defs"], "Topology": schema}, [root]
+    promises, models = promises_up_to(record), [root]
     for model in models:
         for name, declared in declared_keys(model).items():
             since = None if declared.options.since_if else declared.options.since
-            if name in definitions.get(model.__name__, {}).get("properties", ()):
+            if Promise("file", model.__name__, f"key {name}") in promises:
                 models += declared.models
             elif since is None or parse_version(since.version) <= RECORDS[record]:
                 yield f"{model.__name__}.{name}"
