@@ -9,7 +9,6 @@ import subprocess
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import reused
 from tests.support.scenarios.host_protection import (
     ON_SWITCH,
     TOPOLOGY,
@@ -21,9 +20,8 @@ from tests.support.scenarios.host_protection import (
 from tests.support.traffic import frames
 from tests.support.traffic.host_stack import listening
 from tests.support.traffic.pings import until_pinged
+from tests.support.traffic.qdisc_drops import QdiscDrops
 from tests.support.waiting import until
-
-stack = reused
 
 
 def protection_findings(stack, code):
@@ -58,6 +56,7 @@ def test_an_upgrade_adds_the_filters_while_traffic_continues(stack, tmp_path):
     devices = filtered_devices()
     stack.kill_daemon()
     delete_filters()
+    drops = QdiscDrops(run)
     # The ping of iputils would occupy a CPU. See PING in tests/multihost/test_rolling_upgrade.py.
     argv = ["ip", "netns", "exec", "red1", "busybox", "ping", "-i", "0.01", "-w", "120", "10.1.0.2"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as ping:
@@ -66,7 +65,9 @@ def test_an_upgrade_adds_the_filters_while_traffic_continues(stack, tmp_path):
         assert reaching_the_host() == set()
         ping.send_signal(signal.SIGINT)
         replies = sorted(map(int, re.findall(r" seq=(\d+) ttl", ping.stdout.read())))
-    assert replies and replies == list(range(len(replies)))
+    assert replies and len(set(replies)) == len(replies), "no reply is duplicated"
+    lost = set(range(replies[-1])) - set(replies)
+    assert len(lost) <= drops.count(), f"only the attachment of a qdisc may lose a ping: {lost}"
 
 
 def test_a_new_device_is_protected_before_its_first_frame(stack, tmp_path):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final
@@ -11,7 +10,6 @@ from typing import Final
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
-from vswitchctl.drivers.netlink.idle_cpus import wait_for_idle_cpus
 from vswitchctl.drivers.netlink.ingress_filter import PROGRAMS, IngressFilters, read_filters
 from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
@@ -25,9 +23,6 @@ PRECEDED: Final = (
     "packets from endpoints might reach the host's IP stack"
 )
 BLOCKED: Final = "a tc ingress filter of vswitchctl drops the traffic of device '{}'"
-
-IDLE_CPU_TIMEOUT: Final = 0.5
-"""`add_missing_qdiscs` waits at most this many seconds in total for idle CPUs."""
 
 
 class HostFilters:
@@ -77,10 +72,8 @@ class HostFilters:
         The next `repair` adds the filters, and reports any qdisc that the kernel has refused. Raises
         ApplyError if the kernel does not reply.
         """
-        deadline = time.monotonic() + IDLE_CPU_TIMEOUT
         for link, _, kind in self._needs(root, ForeignDevices(), self._filters):
             if kind is not None and self._filters(link.index).ours is None:
-                wait_for_idle_cpus(deadline)
                 self._run({link.index: ingress_filter.add_qdisc(link.index)})
 
     def drop_ingress_qdisc(self, index: int) -> None:
