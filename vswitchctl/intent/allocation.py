@@ -12,7 +12,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.intent.rule_places import allocate_rule_numbers
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.meter import NUMBERS
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored, zone_entity
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import (
     VLAN_MAX,
@@ -242,8 +242,7 @@ def claims(
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
     for end, place in _zone_users(topology) if zones else ():
         if zones and end in zones:
-            entity = end if end.startswith("routers/") else f"interfaces/{end}"
-            yield ResourceClaim(place, f"zone:{zones[end]}", entity)
+            yield ResourceClaim(place, f"zone:{zones[end]}", zone_entity(end))
     for network, vni in (vnis or {}).items():
         yield ResourceClaim(EVERYWHERE, f"vni:{vni}", f"networks/{network}")
     for network, name in libvirt_names(topology).items():

@@ -31,7 +31,7 @@ from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
-from vswitchctl.reconcile.reused_zones import Zones
+from vswitchctl.reconcile.reused_zones import Zones, freed_zones
 from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
@@ -376,6 +376,7 @@ class Loop:
             flows.correct(devices.desired, devices.ovs.owned.bridges)
         devices.remove()
         flows.open_zones(self.ovs)
+        self.zones.release(freed_zones(self._known, intent))
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
         if devices.overtaken:

@@ -14,10 +14,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state.resources import OvsBridgeSpec
+from vswitchctl.model.state.intent import Intent, zone_entity
+from vswitchctl.model.state.resources import OvsBridgeSpec, Owner
+from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.zones import ZoneUse, block_zones, select_zone_flows, zone_uses
+
+DELETED_USER: Final = 0
+"""This value replaces the cookie of a deleted interface. No flow of vswitchctl has it as its cookie."""
 
 
 @dataclass(slots=True)
@@ -67,6 +73,15 @@ class Zones:
         """Record the new owner of each flushed conntrack zone. `uses` holds (zone, interface) pairs."""
         self.users = {**self.users, **dict(uses)}
 
+    def release(self, uses: Collection[ZoneUse]) -> None:
+        """Make sure that the zones of deleted interfaces are flushed before their next use.
+
+        The next interface can have the same name, and therefore the same cookie, as the deleted one.
+        """
+        released = {zone: DELETED_USER for zone, user in uses if self.users.get(zone) == user}
+        if released:
+            self.users = {**self.users, **released}
+
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
         """Return whether any of the given conntrack zones has already been used by an interface."""
         return any(zone in self.users for zone, _ in uses)
@@ -93,6 +108,17 @@ class Handover:
 
     def uses(self) -> set[ZoneUse]:
         return {use for reassigned in self.waiting.values() for use in reassigned}
+
+
+def freed_zones(before: Intent, now: Intent) -> set[ZoneUse]:
+    """Return the conntrack zones that were taken from their interfaces or routers, with the former users."""
+    freed: set[ZoneUse] = set()
+    for name, stored in before.items():
+        kept = now[name].zones if name in now else {}
+        if kept is not stored.zones:
+            lost = stored.zones.items() - kept.items()
+            freed.update((zone, cookie(Owner(name, zone_entity(user)))) for user, zone in lost)
+    return freed
 
 
 def pick_bridge_per_datapath(datapaths: Mapping[str, str]) -> list[str]:

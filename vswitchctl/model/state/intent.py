@@ -121,6 +121,11 @@ def nodes_at(stored: Stored, host: str) -> frozenset[str]:
     return frozenset([name for name, place in places.items() if place in local_places])
 
 
+def zone_entity(user: str) -> str:
+    """Return the entity, such as 'interfaces/web:eth0', that a key of `Stored.zones` stands for."""
+    return user if user.startswith("routers/") else f"interfaces/{user}"
+
+
 def zone_parts(stored: Stored) -> tuple[object, ...]:
     """Return a cache key that changes whenever the topology's conntrack zones may have changed.
 
