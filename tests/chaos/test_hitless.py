@@ -18,16 +18,14 @@ from pathlib import Path
 import pytest
 
 from tests.support.daemon.servers import crash_and_return
-from tests.support.daemon.stack import Stack, reused, shared
+from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.traffic.pings import until_addressed
 from tests.support.traffic.stream import End, Result, streaming
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.alone
-__all__ = ["shared"]
 
-stack = reused
 
 NAME = "hitless"
 HITLESS = """

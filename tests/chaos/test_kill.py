@@ -13,17 +13,13 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return
-from tests.support.daemon.stack import Stack, machine, reused, shared
+from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.pings import unanswered
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
 from tests.support.waiting import until
 from vswitchctl.topology.load import load
-
-__all__ = ["shared"]
-
-stack = reused
 
 FILE = TOPOLOGIES / "two-tenants.yaml"
 SEED = int(os.environ.get("CHAOS_SEED", random.SystemRandom().randrange(2**32)))

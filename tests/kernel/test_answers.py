@@ -14,8 +14,6 @@ from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.traffic.pings import until_pinged
 
-pytestmark = pytest.mark.zones
-
 TOPOLOGY = {
     "name": "answers",
     "tenants": {"red": {}},
@@ -52,12 +50,12 @@ def pings(namespace: str, address: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def applied(daemon: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     file = tmp_path_factory.mktemp("answers") / "answers.json"
     file.write_text(json.dumps(TOPOLOGY))
-    daemon.apply(file)
-    yield daemon
-    daemon.cli("destroy", "answers", "--yes")
+    shared.apply(file)
+    yield shared
+    shared.cli("destroy", "answers", "--yes")
 
 
 def test_neighbours_and_gateways_are_found_and_gateways_answer_pings(applied: Stack) -> None:

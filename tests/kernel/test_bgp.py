@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.bgp import check_guide
 
 
-@pytest.mark.zones
 def test_packets_follow_the_announced_routes(stack: Stack, tmp_path: Path) -> None:
     check_guide(stack, tmp_path)

@@ -15,8 +15,6 @@ from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.select import select_transferable
 from vswitchctl.time_scale import scaled
 
-pytestmark = pytest.mark.zones
-
 BULK = 5_000_000
 SINK = """
 import socket, sys
@@ -37,11 +35,11 @@ with socket.create_connection((sys.argv[1], 80), float(sys.argv[3])) as to:
 
 
 @pytest.fixture(scope="module")
-def told(daemon: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def told(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     """The documents' policy that rejects."""
-    apply_lan(daemon, tmp_path_factory.mktemp("told") / "web-told.yaml", example())
-    yield daemon
-    daemon.cli("destroy", "web-told", "--yes")
+    apply_lan(shared, tmp_path_factory.mktemp("told") / "web-told.yaml", example())
+    yield shared
+    shared.cli("destroy", "web-told", "--yes")
 
 
 def test_a_rule_that_rejects_tells_senders_and_the_log(told: Stack) -> None:

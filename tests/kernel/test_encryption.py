@@ -19,8 +19,6 @@ from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.encryption import inner_address
 
-pytestmark = pytest.mark.wireguard
-
 DEVICE, WIREGUARD, VXLAN = "vswitchctl-wg", 6644, 4789
 SECRET = b"top-secret-text!"
 KEY_FILE = "/var/lib/vswitchctl/wireguard.key"

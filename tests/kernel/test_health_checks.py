@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.health_checks import balanced, check_failure_and_return
-
-pytestmark = pytest.mark.zones
 
 
 def test_failed_targets_get_no_connections_and_return(stack: Stack, tmp_path: Path) -> None:

@@ -24,13 +24,11 @@ def test_no_forbidden_packet_arrives(stack: Stack, tmp_path: Path, seed: int) ->
     check_isolation(single_host(stack), seed, tmp_path, has_zones=False)
 
 
-@pytest.mark.zones
 def test_no_forbidden_packet_passes_acls_or_nat(stack: Stack, tmp_path: Path) -> None:
-    """The emulated VM is slow, so each sender sends only a sample of its probes."""
+    """Each sender sends only a sample of its probes, so that this test also suits the emulated VM."""
     check_isolation(single_host(stack), 2, tmp_path, max_probes=300)
 
 
-@pytest.mark.zones
 def test_monitoring_keeps_the_isolation(stack: Stack, tmp_path: Path) -> None:
     check_isolation(single_host(stack), seeds.KERNEL_WITH_ZONES, tmp_path, max_probes=200, is_monitored=True)
 
@@ -41,3 +39,10 @@ def test_no_forbidden_packet_arrives_across_hosts(lab_world: World, tmp_path: Pa
 
 def test_monitoring_keeps_the_isolation_across_hosts(lab_world: World, tmp_path: Path) -> None:
     check_isolation(lab_world, seeds.KERNEL_TWO_HOSTS, tmp_path, has_zones=False, is_monitored=True)
+
+
+@pytest.mark.parametrize(("seed", "is_monitored"), [(105, False), (seeds.TWO_HOSTS[0], True)])
+def test_no_forbidden_packet_passes_acls_or_nat_across_hosts(
+    lab_world: World, tmp_path: Path, seed: int, is_monitored: bool
+) -> None:
+    check_isolation(lab_world, seed, tmp_path, is_monitored=is_monitored)

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios import nat_protocols as nat
-
-pytestmark = pytest.mark.zones
 
 
 def test_the_kernel_translates_related_packets_and_fragments(stack: Stack, tmp_path: Path) -> None:

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outer_lan import check_announcements_and_direct_delivery, outer_lan
 
-pytestmark = pytest.mark.zones
 __all__ = ["outer_lan"]
 
 

@@ -20,8 +20,6 @@ from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.time_scale import scaled
 
-pytestmark = pytest.mark.zones
-
 
 @pytest.mark.parametrize("seed", [3, 8])
 def test_packets_go_where_a_random_policy_says(stack: Stack, seed: int) -> None:

@@ -43,13 +43,13 @@ links:
 
 
 @pytest.fixture(scope="module")
-def site(daemon: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def site(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     file = tmp_path_factory.mktemp("site") / "site.yaml"
     file.write_text(TOPOLOGY)
-    daemon.apply(file)
+    shared.apply(file)
     until_addressed("store", "desk")
-    yield daemon
-    daemon.cli("destroy", "site", "--yes")
+    yield shared
+    shared.cli("destroy", "site", "--yes")
 
 
 def test_the_kernel_forwards(site: Stack) -> None:

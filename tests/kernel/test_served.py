@@ -35,20 +35,20 @@ links: [{ends: ["web1:eth0", br-a]}]
 """
 
 
-def test_a_client_has_its_lease_and_names(daemon: Stack, tmp_path: Path) -> None:
+def test_a_client_has_its_lease_and_names(stack: Stack, tmp_path: Path) -> None:
     file = tmp_path / "served.yaml"
     file.write_text(TOPOLOGY)
-    daemon.apply(file)
+    stack.apply(file)
     try:
         until_addressed("web1")
-        assert {view["datapath"] for view in daemon.json("show", "hosts")} == {"system"}
+        assert {view["datapath"] for view in stack.json("show", "hosts")} == {"system"}
         assert leased("web1", tmp_path)["ip"] == "10.1.0.11"
         assert "10.1.0.11" in answer("web1", "web1.web.internal", "10.1.0.1")
         ready = lambda: "10.1.0.11" in answer("web1", "web1.web.internal", "fd00:1::1")  # noqa: E731
         until(ready, "by IPv6, for which web1 and the service take an address first (RFC 4862)")
         assert "system@" in run("ovs-dpctl", "show")
     finally:
-        daemon.cli("destroy", "served", "--yes")
+        stack.cli("destroy", "served", "--yes")
 
 
 @pytest.mark.full

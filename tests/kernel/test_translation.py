@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import (
     BLUE1,
@@ -20,7 +18,6 @@ from tests.support.scenarios.nat import (
 from tests.support.scenarios.nat_timeouts import check_idle_udp_connection
 from tests.support.traffic.pings import ping, pings
 
-pytestmark = pytest.mark.zones
 __all__ = ["translated"]
 
 
@@ -41,6 +38,5 @@ def test_the_kernel_translates_in_both_directions(translated: Stack) -> None:
 
 
 def test_the_kernel_drops_inside_sources_and_keeps_udp_mappings(translated: Stack, tmp_path: Path) -> None:
-    """The two checks share a test, because applying a topology takes minutes in the emulated VM."""
     check_inside_sources_are_dropped()
     check_idle_udp_connection(translated, tmp_path, silence=0)

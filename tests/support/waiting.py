@@ -14,7 +14,7 @@ PATIENCE = scaled(60.0)
 """Seconds that a wait for something certain may take on a slow machine."""
 
 
-def until(condition: Callable[[], T], what: str, seconds: float = PATIENCE) -> T:
+def until(condition: Callable[[], T | None], what: str, seconds: float = PATIENCE) -> T:
     """Call `condition` until it returns a true value, and return that value. `what` names the condition.
 
     The pause after a call is as long as the call, because the awaited process needs the processor too.

@@ -1,13 +1,11 @@
-"""Fixtures that start a real daemon with its database and switch."""
+"""The topology that many of these tests use. tests/support/daemon/sharing.py provides the daemon."""
 
 from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused, shared, stack
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import apply_lan, example
-
-__all__ = ["reused", "shared", "stack"]
 
 
 @pytest.fixture

@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
 from tests.support.traffic.icmpv6_types import NA, NS
 from tests.support.traffic.pings import until_addressed
-
-stack = reused
 
 ABSENT = """
 name: absent

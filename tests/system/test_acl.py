@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
@@ -21,7 +21,6 @@ from tests.support.scenarios.acl import (
     TALK,
     WEB,
     ask,
-    control,
     example,
     neighbour,
     pings,
@@ -34,8 +33,7 @@ from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.topology.load import load
 
-stack = reused
-
+pytestmark = pytest.mark.both_datapaths
 
 STREAM = """
 import socket, sys, time
@@ -166,7 +164,7 @@ def test_a_neighbour_of_the_same_addresses_notices_nothing(
 
 
 def connections(stack: Stack, zone: int) -> list[str]:
-    dump = run("ovs-appctl", "--target", str(control(stack)), "dpctl/dump-conntrack", f"zone={zone}")
+    dump = appctl(stack, "dpctl/dump-conntrack", f"zone={zone}")
     return [line for line in dump.splitlines() if f"zone={zone}" in line]
 
 
@@ -203,17 +201,46 @@ def test_a_zone_that_gets_another_interface_holds_no_connection_of_the_old_one(
         assert say(talking, "three") == "three"
 
 
+def tcp_connections(stack: Stack, zone: int) -> set[str]:
+    """Other entries, such as those of IPv6's own multicasts, come and expire by themselves."""
+    return {line for line in connections(stack, zone) if line.startswith("tcp,")}
+
+
+@pytest.mark.parametrize("deleted", ["topology", "node"])
+def test_an_interface_inherits_no_connection_from_a_deleted_one_of_the_same_name(
+    web_acl: tuple[Stack, Path], tmp_path: Path, deleted: str
+) -> None:
+    stack, file = web_acl
+    # The userspace datapath would drop its whole table together with its last bridge.
+    (tmp_path / "other.yaml").write_text("name: other\nnodes: {br-other: {kind: bridge}}\n")
+    stack.apply(tmp_path / "other.yaml")
+    with server("web", 80):
+        assert ask("client", WEB[0], 80) == "question"
+    zones = set(zones_of(stack, "br-web").values())
+    assert all(tcp_connections(stack, zone) for zone in zones)
+    if deleted == "topology":
+        stack.cli("destroy", "web-acl", "--yes")
+    else:
+        document = yaml.safe_load(example())
+        document |= {"nodes": {"br-web": {"kind": "bridge"}}, "links": [], "acls": {}, "groups": {}}
+        (tmp_path / "empty.yaml").write_text(yaml.safe_dump(document))
+        stack.apply(tmp_path / "empty.yaml")
+    stack.apply(file)
+    assert set(zones_of(stack, "br-web").values()) == zones
+    assert not any(tcp_connections(stack, zone) for zone in zones)
+
+
 def test_a_daemon_that_starts_anew_empties_no_zone(web_acl: tuple[Stack, Path]) -> None:
     stack, file = web_acl
     with server("web", 80), process("client", TALK, WEB[0], "80") as talking:
         assert say(talking, "one") == "one"
-        before = {zone: connections(stack, zone) for zone in zones_of(stack, "br-web").values()}
+        before = {zone: tcp_connections(stack, zone) for zone in zones_of(stack, "br-web").values()}
         assert any(before.values())
         stack.kill_daemon()
         stack.cli("up")
         stack.apply(file)
         for zone, lines in before.items():
-            assert len(connections(stack, zone)) >= len(lines)
+            assert tcp_connections(stack, zone) >= lines
         assert say(talking, "two") == "two"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import struct
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ import yaml
 
 from tests.support.commands import run
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, kill, reused
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.audit import (
     DENY_ALL,
     address_of,
@@ -30,9 +31,10 @@ from tests.support.scenarios.audit import (
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 EXPERIMENTAL_PROTOCOL, EXPERIMENTAL_ETHERTYPE = 253, 0x88B5
+SCTP_INIT, SCTP_INIT_ACK, SCTP_TAG = 1, 2, 7
 MIXED_RULES = yaml.safe_load("""
 - {direction: in, action: deny, protocol: tcp, ports: [21000], stateful: false}
 - {direction: in, action: reject, protocol: udp, ports: [22000], stateful: false}
@@ -53,14 +55,26 @@ def test_suggested_rules_keep_the_application_working_and_block_a_scan(stack: St
     check_audit_then_enforce(stack, tmp_path)
 
 
+def sctp(source_port: int, destination_port: int, tag: int, chunk_type: int) -> bytes:
+    """Return a valid INIT or INIT ACK (RFC 9260 section 3), because the kernel's conntrack checks it."""
+    packet = struct.pack("!HHII", source_port, destination_port, tag, 0)
+    packet += struct.pack("!BxHIIHHI", chunk_type, 20, SCTP_TAG, 1500, 1, 1, 1)
+    crc = 0xFFFFFFFF  # CRC32c, RFC 9260 appendix A
+    for octet in packet:
+        crc ^= octet
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return packet[:8] + (crc ^ 0xFFFFFFFF).to_bytes(4, "little") + packet[12:]
+
+
 def exchange_raw(protocol: int) -> None:
-    """Send a packet from `app` to `db` and a reply. The payload is an SCTP header for port 2905."""
+    """Send a packet from `app` to `db` and a reply. Their payloads open an SCTP association to port 2905."""
+    request, reply = sctp(50000, 2905, 0, SCTP_INIT), sctp(2905, 50000, SCTP_TAG, SCTP_INIT_ACK)
     with (
         socket_in("app", 4, socket.SOCK_RAW, protocol) as app,
         socket_in("db", 4, socket.SOCK_RAW, protocol) as db,
     ):
-        for sender, receiver, node, ports in ((app, db, "db", "c3500b59"), (db, app, "app", "0b59c350")):
-            payload = bytes.fromhex(ports) + bytes(12)
+        for sender, receiver, node, payload in ((app, db, "db", request), (db, app, "app", reply)):
             sender.sendto(payload, (address_of(node), 0))
             assert receiver.recv(100).endswith(payload)
 
@@ -80,7 +94,9 @@ def send_every_kind() -> None:
         exchange_raw(socket.IPPROTO_SCTP)
 
 
-def test_every_kind_of_denial_is_recorded_and_gets_a_working_rule(stack: Stack, tmp_path: Path) -> None:
+def test_every_kind_of_denial_is_recorded_and_gets_a_working_rule(
+    stack: Stack, tmp_path: Path, datapath: str
+) -> None:
     apply(stack, tmp_path, tiers(db=MIXED_RULES))
     send_every_kind()
     with socket_in("app", 0, socket.SOCK_DGRAM) as sender, socket_in("db", 0, socket.SOCK_DGRAM) as receiver:
@@ -93,6 +109,8 @@ def test_every_kind_of_denial_is_recorded_and_gets_a_working_rule(stack: Stack, 
         *("out 10.1.0.5 tcp 23000 invalid", "in fd00:1::11 udp 53", "out 10.1.0.11 udp 514"),
         *("in fd00:2::12 icmpv6 128", "out 10.2.0.1 icmp 8", "in 10.2.0.12 udp 500"),
         *("in 10.2.0.12 253", "in 10.2.0.12 sctp 2905", f"in {mac} 0x88b5 non-ip"),
+        # The kernel also calls the FIN of an untracked connection invalid (nf_conntrack_proto_tcp.c).
+        *(["out 10.1.0.5 tcp invalid"] if datapath == "system" else []),
     }
     assert "reply from 23000" in stack.cli("acl", "record", "db")
     until(lambda: "[audit mode, not enforced]" in stack.cli("acls", "--log"), "the log has the connection")

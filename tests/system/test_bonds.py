@@ -12,14 +12,15 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.bonds import DEVICES, LAG, bonded, members, pull
 from tests.support.switch.instances import Ovs
 from tests.support.switch.rack_switch import OUTSIDE, rack_switch
 from tests.support.traffic.pings import unanswered, until_pinged
 from tests.support.waiting import PATIENCE, until
 
-stack = reused
+stack = fresh_stack
 
 MOST_LOST = 150
 """Packets of 10 ms when a member fails: ovs-vswitchd sees the carrier at once, but shares its cores."""

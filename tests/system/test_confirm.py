@@ -7,9 +7,12 @@ from pathlib import Path
 
 import yaml
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
 from vswitchctl.time_scale import scaled
+
+stack = fresh_stack
 
 SOON = str(int(scaled(8)))
 """Seconds after which a change is rolled back: a slow machine has done by then what is to happen before."""

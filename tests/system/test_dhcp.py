@@ -19,6 +19,8 @@ from tests.support.scenarios.dhcp import answer, leased, script
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.both_datapaths
+
 TWO_TENANTS = """
 name: two
 tenants: {red: {}, blue: {}}
@@ -96,6 +98,8 @@ def test_the_service_finds_clients_by_their_link_local_addresses(two: Stack) -> 
     """It asks from the gateway's address, and the answer is not for the gateway."""
     (local,) = re.findall(r"inet6 (fe80\S+)/", run("ip", "-n", "red2", "-6", "address", "show", "eth0"))
     until(lambda: "fd00:1::" in run("ip", "-n", "red2", "-6", "route"), "a router advertisement")
+    # The advertisement may have come unasked, so only a query makes sure that the service knows the client.
+    assert "10.1.0.12" in answer("red2", "red2.red-web.internal", "fd00:1::1")
     (service,) = (
         path.name for path in SERVICES.iterdir() if path.is_dir() and local in neighbours(path.name)
     )

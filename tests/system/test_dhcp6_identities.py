@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.dhcp_network import (
     apply_endpoints,
     dnsmasq_pids,
@@ -20,7 +20,7 @@ from tests.support.traffic import frames
 from tests.support.traffic.dhcp_clients import ALL_SERVERS, REBIND, RENEW, SOLICIT, Dhcp6Client
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 UUID = bytes(range(16))
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, kill, reused
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     SERVICES,
@@ -17,7 +19,7 @@ from tests.support.traffic.dhcp_clients import lease_ipv4, resolve
 from tests.support.waiting import until
 from vswitchctl.drivers.processes.restart_log import RestartLog
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 
 def assert_served(stack: Stack) -> None:

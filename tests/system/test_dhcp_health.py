@@ -4,7 +4,11 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
+
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.both_datapaths
 
 TOPOLOGY = """
 name: six

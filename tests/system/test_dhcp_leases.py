@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     apply_endpoints,
@@ -21,7 +21,7 @@ from tests.support.traffic.dhcp_clients import REBIND, RENEW, Dhcp6Client, lease
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 
 def leases(namespace: str) -> tuple[str | None, str | None]:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, kill, reused
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     SERVICES,
@@ -34,7 +34,7 @@ from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
 from vswitchctl.drivers.dnsmasq.instance import lock_directory
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 MAC, OLD_ADDRESS = "02:00:00:00:00:11", "10.1.0.11"
 REQUEST, ACK, NAK = bytes([53, 1, 3]), 5, 6

@@ -10,8 +10,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.samples.dhcp_site import MACS, dhcp_site, routes
 from tests.support.scenarios.dhcp import script
 from tests.support.scenarios.dhcp_network import service_directory
@@ -25,7 +27,7 @@ from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology import load_text
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 GATEWAY = bytes([10, 1, 0, 1])
 ROUTE_TO_DB = bytes([24, 10, 2, 0]) + GATEWAY

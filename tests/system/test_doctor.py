@@ -9,9 +9,12 @@ from typing import Any
 from tests.support import documents
 from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import apply_lan, example
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 UPLINK = """
 name: out

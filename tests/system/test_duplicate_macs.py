@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.commands import inside
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.traffic import frames
 from tests.support.waiting import until
 
-stack = reused
+stack = fresh_stack
 
 MAC = "02:00:00:00:03:01"
 TWICE = {

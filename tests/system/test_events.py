@@ -17,6 +17,7 @@ import pytest
 from tests.support import documents
 from tests.support.api.metrics import Scrape
 from tests.support.commands import run
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.printed_lines import Lines
@@ -32,6 +33,8 @@ from vswitchctl.diagnostics.telemetry.metric_families import (
     NAT_PACKETS,
     UPLINK_LOOPS,
 )
+
+stack = fresh_stack
 
 ELSEWHERE = frozenset({UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
 """This topology does not produce these metrics. test_loops.py, test_dhcp.py and test_nat.py check them."""

@@ -7,14 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, machine, reused
+from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
 from tests.support.waiting import until
 from vswitchctl.topology.load import load
-
-stack = reused
 
 OF_HOSTS = ("three-hosts.yaml", "site.yaml", "web-shop.yaml")
 """They need three: `tests/multihost` has them. nat.yaml needs an uplink, and is in test_nat.py."""

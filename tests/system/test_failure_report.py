@@ -2,8 +2,11 @@
 
 import pytest
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import running
 from tests.support.diagnostics import failure_sections
+
+stack = fresh_stack
 
 pytestmark = pytest.mark.default
 

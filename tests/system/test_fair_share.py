@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.commands import run
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, kill, reused
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.acl import inside, pings
+from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
+
+stack = fresh_stack
+
 
 TENANTS = """
 name: shared-table
@@ -32,37 +39,51 @@ links:
   - {ends: ["st-b2:eth0", st-a]}
 """
 FLOOD = """
-import socket
-for port in range(20000, 22000):
+import socket, sys
+for port in range(20000, 20000 + int(sys.argv[1])):
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sending:
         sending.sendto(b"x", ("10.10.0.12", port))
 """
 TABLE = 1000
+USERSPACE_TABLE = 3_000_000
+KERNEL_SETTINGS = Path("/proc/sys/net/netfilter")
 
 
 def limits(stack: Stack) -> list[str]:
     return [line.split(",")[1] for line in appctl(stack, "dpctl/ct-get-limits").splitlines() if "," in line]
 
 
-def test_who_fills_the_table_has_a_part_of_it(stack: Stack, tmp_path: Path) -> None:
-    file = tmp_path / "shared-table.yaml"
+def apply_and_restart_the_switch(stack: Stack, file: Path, table: int) -> None:
+    """Check that each interface gets an eighth of the table, also from a switch that is started anew."""
     file.write_text(TENANTS)
     stack.apply(file)
-    until(lambda: limits(stack) == ["limit=375000"] * 2, "an eighth of the table for each")
+    until(lambda: limits(stack) == [f"limit={table // 8}"] * 2, "an eighth of the table for each")
     kill(int((stack.rundir / "ovs-vswitchd.pid").read_text()))
     stack.cli("up")
-    until(lambda: limits(stack) == ["limit=375000"] * 2, "a switch that is started anew has them, too")
-    appctl(stack, "dpctl/ct-set-maxconns", str(TABLE))
-    until(lambda: limits(stack) == [f"limit={TABLE // 8}"] * 2, "the parts follow the size of the table")
-    run(*inside("st-r1", FLOOD))
-    assert int(appctl(stack, "dpctl/ct-get-nconns")) < TABLE // 4
+    until(lambda: limits(stack) == [f"limit={table // 8}"] * 2, "a switch that is started anew has them, too")
+
+
+def test_who_fills_the_table_has_a_part_of_it(stack: Stack, tmp_path: Path, datapath: str) -> None:
+    if datapath == "netdev":
+        apply_and_restart_the_switch(stack, tmp_path / "shared-table.yaml", USERSPACE_TABLE)
+        appctl(stack, "dpctl/ct-set-maxconns", str(TABLE))
+        until(lambda: limits(stack) == [f"limit={TABLE // 8}"] * 2, "the parts follow the size of the table")
+        run(*inside("st-r1", FLOOD, str(2 * TABLE)))
+        assert int(appctl(stack, "dpctl/ct-get-nconns")) < TABLE // 4
+    else:  # Only the initial network namespace may resize the kernel's table.
+        table = int((KERNEL_SETTINGS / "nf_conntrack_max").read_text())
+        apply_and_restart_the_switch(stack, tmp_path / "shared-table.yaml", table)
+        until_pinged("st-b1", "10.10.0.12", "the switch forwards again")
+        run(*inside("st-r1", FLOOD, str(table // 3)))
+        assert int((KERNEL_SETTINGS / "nf_conntrack_count").read_text()) < table // 4
     assert pings("st-b1", "10.10.0.12"), "the other tenant opens connections as ever"
     (found,) = full(stack)
     assert found["entity"] == "interfaces/st-r1:eth0"
     assert "vswitchctl conns st-r1:eth0" in found["remedy"]
     assert "st-r1:eth0" in stack.cli("conns", "st-r1:eth0")
-    appctl(stack, "dpctl/ct-set-maxconns", str(20 * TABLE))
-    until(lambda: not full(stack), "what doctor says to do helps")
+    if datapath == "netdev":
+        appctl(stack, "dpctl/ct-set-maxconns", str(20 * TABLE))
+        until(lambda: not full(stack), "what doctor says to do helps")
 
 
 def test_who_shares_the_table_with_no_other_tenant_has_all_of_it(stack: Stack, tmp_path: Path) -> None:

@@ -11,10 +11,13 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.external_app import restart_with_faulty_app
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.two_hosts import two_hosts
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 TOPOLOGY = """
 name: NAME

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from tests.support.commands import inside
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import SILENCE, ask, pings, server
 from tests.support.scenarios.virtual_ips import (
@@ -24,7 +24,7 @@ from tests.support.scenarios.virtual_ips import (
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 VRRP_MAC, VRRP = "00:00:5e:00:01:07", "10.1.0.107"
 

@@ -8,12 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import WEB, ask, pings, server
 from tests.support.waiting import until
-
-stack = reused
 
 
 def test_the_switch_has_what_is_told_and_ovs_ofctl_reads_it(web: Stack, tmp_path: Path) -> None:

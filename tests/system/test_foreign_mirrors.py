@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.commands import run
+from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack
-from tests.support.scenarios.acl import control, pings, process
+from tests.support.scenarios.acl import pings, process
 from tests.support.waiting import until
 
 TOPOLOGY = """
@@ -62,7 +62,7 @@ def add_mirror(stack: Stack, output: str) -> dict[str, Any]:
     create = ("--id=@m", "create", "Mirror", "name=span", "select_all=true", output)
     stack.vsctl("--", *create, "--", "add", "Bridge", "br-m", "mirrors", "@m")
     # Open vSwitch 3.1 does not apply a new mirror to the datapath flows that it has cached.
-    run("ovs-appctl", "-t", str(control(stack)), "revalidator/purge")
+    appctl(stack, "revalidator/purge")
     (finding,) = mirror_findings(stack)
     assert "mirror 'span' on bridge br-m" in finding["found"]
     return finding
@@ -71,7 +71,7 @@ def add_mirror(stack: Stack, output: str) -> dict[str, Any]:
 def apply_remedy(stack: Stack, finding: dict[str, Any]) -> None:
     remove, purge = finding["remedy"].partition(": ovs-vsctl ")[2].split(" && ovs-appctl ")
     stack.vsctl(*remove.split())
-    run("ovs-appctl", "-t", str(control(stack)), purge)
+    appctl(stack, purge)
     assert not mirror_findings(stack)
     until(lambda: not blue_sees_red(), "the tenants are isolated again")
     until(lambda: pings("blue1", "10.2.0.2", 1), "blue1 is connected again")

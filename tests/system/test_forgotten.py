@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, kill, reused
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.acl import process
 from tests.support.simulation.reference import Packet
 from tests.support.traffic import packets
@@ -19,7 +20,7 @@ from tests.support.traffic.frames import heard_until, packet_socket
 from tests.support.traffic.pings import until_addressed, until_pinged
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 DB, APP = ("10.9.0.11", "fd00:9::11"), ("10.9.0.12", "fd00:9::12")
 DB_MAC, APP_MAC = "02:00:00:00:09:11", "02:00:00:00:09:12"
@@ -121,6 +122,7 @@ def connected_before_a_restart(
     assert server.stdout.readline() == "open\n"
     kill(int((lan.rundir / "ovs-vswitchd.pid").read_text()))
     lan.cli("up")
+    appctl(lan, "dpctl/flush-conntrack")  # The kernel datapath keeps its connections across the restart.
     until_pinged("fg-app", DB[0], "the switch forwards again")
     return server, asking
 

@@ -16,8 +16,11 @@ import httpx
 import pytest
 import yaml
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import example
+
+stack = fresh_stack
 
 LINES_ONLY = [
     "GET /api/v1/trace/live within trace",

@@ -9,15 +9,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
 from tests.support.waiting import until
 from vswitchctl.model.topology import device_name
 from vswitchctl.topology.load import load
-
-stack = reused
 
 FILE = TOPOLOGIES / "two-tenants.yaml"
 

@@ -29,6 +29,8 @@ from tests.support.scenarios.health_checks import (
 from tests.support.traffic.frames import packet_socket
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.both_datapaths
+
 Servers = dict[str, WebServer]
 
 SPY_INTERFACE = "{network: web, ip: 10.1.0.9/24, port_security: false}"
@@ -69,6 +71,7 @@ def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
 
 
 @pytest.mark.alone
+@pytest.mark.userspace_only  # The time scale of User Mode Linux lengthens the interval of the probes.
 def test_failed_targets_are_unused_within_five_seconds(servers: Servers) -> None:
     wait_for_probes(servers["web1"], 1)  # The detection takes longest if a probe has just passed.
     servers["web1"].silence()

@@ -6,9 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import SILENCE, apply_lan, example, pings
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 pytestmark = pytest.mark.default
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.scenarios.acl import SILENCE
 from tests.support.scenarios.host_in_network import SITE
 from tests.support.scenarios.outsiders import outsider, reaches
-
-stack = reused
 
 PAGE = "docs/how-to/connect-the-host.md"
 TITLE = "Give the host its own port"
@@ -37,6 +37,7 @@ def with_host() -> str:
     return LAN.replace("  guest:", f"  {node}\n  guest:")
 
 
+@pytest.mark.userspace_only
 def test_the_hosts_only_way_out_becomes_an_uplink(stack: Stack, tmp_path: Path) -> None:
     """The userspace datapath takes copies, so nothing moves; tests/kernel has the other one."""
     with outsider("site", "eth0", "192.0.2.1/24"):
@@ -89,9 +90,9 @@ def test_an_address_on_the_bridge_itself_is_named_and_the_manual_s_way_works(
         run("ip", "link", "del", "host0")
 
 
-def test_down_does_not_cut_the_host_off(shared: Stack, tmp_path: Path) -> None:
+def test_down_does_not_cut_the_host_off(stack: Stack, tmp_path: Path) -> None:
     """With a port of the host as the kernel's datapath needs it; a running daemon would remove this one."""
-    shared.cli("down")
+    stack.cli("down")
     with outsider("site", "eth0", "192.0.2.1/24"):
         run("ip", "link", "add", "eth0-host", "type", "veth", "peer", "name", "port")
         run("ip", "link", "set", "eth0-host", "alias", "vswitchctl:lan/nodes/wan")
@@ -99,4 +100,4 @@ def test_down_does_not_cut_the_host_off(shared: Stack, tmp_path: Path) -> None:
         run("ip", "link", "del", "eth0-host")
         assert refused.returncode == 1 and "down --purge" in refused.stderr
         assert Stack(tmp_path).call("down").returncode == 0
-    shared.cli("up")
+    stack.cli("up")

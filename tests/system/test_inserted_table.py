@@ -9,9 +9,12 @@ from pathlib import Path
 from tests.support.commands import run
 from tests.support.daemon import mirror_app
 from tests.support.daemon.external_app import BAD_PORT, install
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 TOPOLOGY = """
 name: mirrored

@@ -11,6 +11,8 @@ from tests.support.isolation import seeds
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import single_host
 
+pytestmark = pytest.mark.both_datapaths
+
 DEFAULT_SEEDS = (2, 14)
 """Both examples have a Linux bridge, NAT, and ACLs in a network with DHCP, IPv6 and no router.
 
@@ -21,10 +23,10 @@ SEEDS = [pytest.param(seed, marks=pytest.mark.default if seed in DEFAULT_SEEDS e
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_forbidden_packet_arrives(reused: Stack, tmp_path: Path, seed: int) -> None:
-    check_isolation(single_host(reused), seed, tmp_path)
+def test_no_forbidden_packet_arrives(stack: Stack, tmp_path: Path, seed: int) -> None:
+    check_isolation(single_host(stack), seed, tmp_path)
 
 
 @pytest.mark.parametrize("seed", seeds.ONE_HOST)
-def test_monitoring_keeps_the_isolation(reused: Stack, tmp_path: Path, seed: int) -> None:
-    check_isolation(single_host(reused), seed, tmp_path, is_monitored=True)
+def test_monitoring_keeps_the_isolation(stack: Stack, tmp_path: Path, seed: int) -> None:
+    check_isolation(single_host(stack), seed, tmp_path, is_monitored=True)

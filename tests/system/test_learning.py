@@ -12,15 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import SILENCE
 from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT
 from tests.support.waiting import until
-
-stack = reused
 
 UPLINKS = """
 name: uplinks

@@ -19,12 +19,12 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.servers import crash_and_return
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.rate_limits import example
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet
 from tests.support.waiting import PATIENCE, until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 SERVER, CLIENT, OTHER = ("10.1.0.11", "fd00:1::11"), ("10.1.0.21", "fd00:1::21"), ("10.1.0.22", "fd00:1::22")
 SECONDS = 6
@@ -319,6 +319,7 @@ def meters_now(stack: Stack) -> dict[int, str]:
 
 
 @pytest.mark.timeout(60)
+@pytest.mark.userspace_only
 def test_what_is_not_enforced_is_refused_at_plan_and_at_apply(stack: Stack, tmp_path: Path) -> None:
     file = tmp_path / "limits.yaml"
     file.write_text(example().replace("out: 20mbit}", "out: 20mbit}, min_rate: 5mbit"))
@@ -411,7 +412,9 @@ def qdiscs(device: str) -> set[str]:
 
 
 @pytest.mark.timeout(120)
-def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: Path) -> None:
+def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: Path, datapath: str) -> None:
+    # The kernel datapath protects the host by itself. On the userspace datapath, a tc filter does.
+    protection = {"clsact"} if datapath == "netdev" else set()
     file = tmp_path / "kept.yaml"
     file.write_text(UPLINKED)
     run("tc", "qdisc", "add", "dev", uplink, "ingress")
@@ -429,12 +432,12 @@ def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: P
     crash_and_return(stack, "ovs-vswitchd")
     until(lambda: not stack.call("plan", str(file)).returncode, "nothing is to do")
     until(lambda: stack.in_sync("kept"), "everything is back")
-    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf"}, {"tbf", "clsact"})  # clsact protects the host
+    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf"}, {"tbf", *protection})
     theirs = ("--", "set", "port", inside, "qos=@q", "--", "--id=@q", "create", "qos", "type=linux-htb")
     stack.vsctl(*theirs)
     until(lambda: f"qos {inside}" in stack.json("plan", str(file))["foreign"], "it is reported")
     assert stack.in_sync("kept")
-    assert qdiscs(inside) == {"htb", "clsact"}
+    assert qdiscs(inside) == {"htb", *protection}
     stack.cli("destroy", "kept", "--yes")
     assert qdiscs(uplink) == {"tbf"}
     assert stack.vsctl("--bare", "--columns=type", "list", "QoS") == "linux-htb", "none of ours is left"

@@ -11,12 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import CLIENT, OTHER, WEB, apply_lan, pings, process
 from tests.support.scenarios.reject import example as rejecting
 from tests.support.traffic.background_ping import pinging
-
-stack = reused
 
 LIE = "10.1.0.66"
 
@@ -62,11 +61,10 @@ def test_packets_that_a_rule_drops(web_acl: tuple[Stack, Path]) -> None:
             assert {f"nw_src={OTHER[0]}", f"nw_dst={CLIENT[0]}", "icmp_type=8"} <= set(
                 found["packet"].split(",")
             )
-        control = next(stack.rundir.glob("ovs-vswitchd.*.ctl"))
-        dump = ("ovs-appctl", "--target", str(control), "dpctl/dump-flows", "-m", "netdev@ovs-netdev")
-        narrow = run(*dump, f"filter=ip,nw_src={OTHER[0]},nw_dst={CLIENT[0]}")
+        dump = (stack, "dpctl/dump-flows", "-m")
+        narrow = appctl(*dump, f"filter=ip,nw_src={OTHER[0]},nw_dst={CLIENT[0]}")
         assert narrow.count("actions:drop") == 1, "as a large cache is asked"
-        others = run(*dump, f"filter=ipv6,ipv6_src={OTHER[1]},ipv6_dst={CLIENT[1]}")
+        others = appctl(*dump, f"filter=ipv6,ipv6_src={OTHER[1]},ipv6_dst={CLIENT[1]}")
         assert "eth_type(0x0800)" not in others, "a filter leaves out what it is not about"
         many = live(stack, "other", count=3)
         assert len({view["packet"] for view in many}) == 1

@@ -14,12 +14,17 @@ import yaml
 
 from tests.support import documents
 from tests.support.commands import run
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.printed_lines import Lines
 from tests.support.scenarios.acl import CLIENT, OTHER, SILENCE, WEB, ask, inside, process, server
 from tests.support.scenarios.reject import closes_at_once, example, told
 from tests.support.traffic.pings import ping
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.both_datapaths
+
+stack = fresh_stack
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

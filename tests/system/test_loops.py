@@ -8,12 +8,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.support.commands import inside, run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic import frames
 from tests.support.waiting import until
 
-stack = reused
+stack = fresh_stack
 
 MOST = 20
 """Broadcasts a second that the uplink lets in, and as many multicasts."""

@@ -10,9 +10,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.support.commands import run
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 FILE = TOPOLOGIES / "two-tenants.yaml"
 

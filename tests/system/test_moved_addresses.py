@@ -13,13 +13,11 @@ from typing import Any
 import pytest
 
 from tests.support.commands import inside
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.daemon.two_hosts import two_hosts
 from tests.support.scenarios.outsiders import outsider
 from tests.support.waiting import until
 from vswitchctl.model.document.derived_macs import derived_mac
-
-stack = reused
 
 V4, V6 = "10.6.0.5", "2001:db8:6::5"
 OLD, NEW = "02:00:00:00:06:0a", "02:00:00:00:06:0b"

@@ -15,7 +15,7 @@ import yaml
 from tests.support.api.metrics import Scrape
 from tests.support.commands import inside
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import (
     BLUE1,
     BLUE2,
@@ -32,9 +32,9 @@ from tests.support.simulation.reference import Translations
 from tests.support.traffic.pings import ping, pings
 from tests.support.waiting import until
 
-__all__ = ["translated"]
+pytestmark = pytest.mark.both_datapaths
 
-stack = reused
+__all__ = ["translated"]
 
 
 @pytest.mark.default
@@ -123,14 +123,17 @@ def test_a_trace_shows_the_translation_and_its_line(translated: Stack) -> None:
     assert unmatched in said("wan-out", "198.51.100.20", "--tcp", "80", *coming, code=2)
 
 
-def test_translations_are_counted_and_exhausted_ports_are_an_event(translated: Stack) -> None:
-    """A limit of one connection stands for ports that are all in use: a flow drops both alike."""
+def use_each_kind_of_translation() -> None:
+    assert asks(RED2, f"{FAR}:80") == ["far saw 198.51.100.10"]
+    assert asks("far", "198.51.100.11:80", "198.51.100.20:8080") == [
+        f"{RED1} saw {FAR}",
+        f"{BLUE1} saw {FAR}",
+    ]
+
+
+def test_translations_are_counted(translated: Stack) -> None:
     with server("far"), server(RED1), server(BLUE1):
-        assert asks(RED2, f"{FAR}:80") == ["far saw 198.51.100.10"]
-        assert asks("far", "198.51.100.11:80", "198.51.100.20:8080") == [
-            f"{RED1} saw {FAR}",
-            f"{BLUE1} saw {FAR}",
-        ]
+        use_each_kind_of_translation()
         kinds = [("red", "source"), ("red", "floating"), ("blue", "forward")]
 
         def counted() -> bool:
@@ -140,6 +143,12 @@ def test_translations_are_counted_and_exhausted_ports_are_an_event(translated: S
 
         until(counted, "each kind has counted")
 
+
+@pytest.mark.userspace_only  # The kernel drops such a packet before a flow can count it.
+def test_exhausted_ports_are_an_event(translated: Stack) -> None:
+    """A limit of one connection stands for ports that are all in use: a flow drops both alike."""
+    with server("far"), server(RED1), server(BLUE1):
+        use_each_kind_of_translation()
         connections = appctl(translated, "dpctl/dump-conntrack")
         zones = set(re.findall(r"198\.51\.100\.10,.*(zone=\d+)", connections))
         assert len(zones) == 1, "only the router red is limited"

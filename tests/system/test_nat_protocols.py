@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios import nat_protocols as nat
 from tests.support.scenarios.nat import FAR
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 
 @pytest.fixture

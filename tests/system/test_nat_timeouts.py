@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.scenarios.nat import FILE, translated
 from tests.support.scenarios.nat_timeouts import check_idle_udp_connection
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.both_datapaths
 
 __all__ = ["translated"]
 

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import inside
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 DECLARED_MAC = "02:00:00:00:00:fd"
 TOPOLOGY = """

@@ -8,8 +8,10 @@ from collections import Counter
 from itertools import takewhile
 from pathlib import Path
 
+import pytest
+
 from tests.support.commands import inside, run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outer_lan import (
     ADDRESSES,
     DESK,
@@ -28,9 +30,9 @@ from tests.support.waiting import until
 from vswitchctl.drivers.openflow.arp_limit import MAX_REQUESTS
 from vswitchctl.pipeline.tables import OUTER_LEARNED
 
-__all__ = ["outer_lan"]
+pytestmark = pytest.mark.both_datapaths
 
-stack = reused
+__all__ = ["outer_lan"]
 
 
 def test_neighbours_hear_announcements_and_are_reached_directly(outer_lan: Stack, tmp_path: Path) -> None:

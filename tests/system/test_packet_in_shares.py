@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import inside
 from tests.support.traffic.pings import pings
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 TOPOLOGY = """
 name: shares

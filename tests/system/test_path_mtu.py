@@ -11,7 +11,7 @@ import pytest
 
 from tests.support import documents
 from tests.support.commands import inside, run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import process
 from tests.support.scenarios.path_mtu import (
     BRANCH,
@@ -27,7 +27,7 @@ from tests.support.scenarios.path_mtu import (
 from tests.support.traffic.pings import ping, pings
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 TOPOLOGY = """
 name: paths

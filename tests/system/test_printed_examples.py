@@ -11,10 +11,13 @@ import pytest
 
 from tests.support import documents
 from tests.support.daemon import forked
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 from tests.support.scenarios.acl import CLIENT, apply_lan, example
 from tests.support.traffic.background_ping import pinging
+
+stack = fresh_stack
 
 COLUMNS = 110
 """How wide the documents' terminal is."""

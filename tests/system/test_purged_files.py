@@ -6,11 +6,14 @@ import sys
 from pathlib import Path
 
 from tests.support.commands import run
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.audit import DENY_ALL, address_of, apply, counts_of, tcp, tiers
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 from vswitchctl.features.health_checks.results import FILE_NAME
+
+stack = fresh_stack
 
 CONNECTION = "in 10.2.0.12 tcp 5432"
 

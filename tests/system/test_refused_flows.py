@@ -5,9 +5,14 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.external_app import BAD_PORT, install
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 FINE = "name: fine\nnodes:\n  br-fine: {kind: bridge}\n"
 ODD = "name: odd\nnodes:\n  odd-one: {kind: bridge}\n"
@@ -36,6 +41,7 @@ def refuses(stack: Stack, file: Path) -> None:
     assert (bridges(stack), stack.json("show", "topologies")) == before
 
 
+@pytest.mark.userspace_only
 def test_a_flow_that_the_switch_refuses_is_refused_before_anything_is_made(
     stack: Stack, tmp_path: Path
 ) -> None:

@@ -11,7 +11,7 @@ import yaml
 
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
@@ -28,9 +28,9 @@ from tests.support.scenarios.reject import closes_at_once, example, told
 from tests.support.traffic.pings import ping
 from tests.support.waiting import until
 
-__all__ = ["told"]
+pytestmark = pytest.mark.both_datapaths
 
-stack = reused
+__all__ = ["told"]
 
 
 def changed(**rules: str) -> str:

@@ -10,8 +10,11 @@ import sys
 from pathlib import Path
 
 from tests.support import documents
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import ROOT, TOPOLOGIES
+
+stack = fresh_stack
 
 WRITTEN = "192.0.2.10:8443"
 """The documents' address."""

@@ -17,12 +17,13 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.servers import PIDFILES, server_pid
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack
 from tests.support.printed_lines import Lines
 from tests.support.traffic.pings import unanswered
 from tests.support.waiting import until
 
-stack = reused
+stack = fresh_stack
 
 FILE = """
 name: going

@@ -13,12 +13,12 @@ import yaml
 
 from tests.support import documents
 from tests.support.commands import inside, run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import SILENCE, ask, server
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.pings import ping, pings, until_pinged
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 WEB, DB, NEAR = ("10.1.0.11", "fd00:1::11"), ("10.2.0.11", "fd00:2::11"), ("10.2.0.12", "fd00:2::12")
 GATEWAY, DB_GATEWAY = ("10.1.0.1", "fd00:1::1"), ("10.2.0.1", "fd00:2::1")

@@ -15,9 +15,12 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import example as called_with
 
 from tests.support.api.schema_calls import Asker, Made, operations
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import apply_lan, ask, example, server
+
+stack = fresh_stack
 
 EXAMPLES_EACH = 15
 """Calls of an operation: some half a minute for all of them."""

@@ -37,10 +37,12 @@ from tests.support.traffic.frames import Host, socket_in
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.both_datapaths
+
 
 @pytest.fixture
-def service(reused: Stack, tmp_path: Path) -> Host:
-    return apply_network(reused, tmp_path, acls=True)
+def service(stack: Stack, tmp_path: Path) -> Host:
+    return apply_network(stack, tmp_path, acls=True)
 
 
 def remove_protection(service: Host) -> None:
@@ -111,12 +113,12 @@ def test_the_rules_alone_stop_forwarding_and_the_kernel_reports_them(service: Ho
         forwards_packets("no-such-namespace")
 
 
-def test_verify_and_doctor_report_an_unprotected_service(reused: Stack, service: Host) -> None:
-    (topology,) = (view["name"] for view in reused.get("/topologies"))
+def test_verify_and_doctor_report_an_unprotected_service(stack: Stack, service: Host) -> None:
+    (topology,) = (view["name"] for view in stack.get("/topologies"))
 
     def reported_problem() -> str:
-        (failed,) = reused.json("verify", topology, code=1)["protections"]["failed"]
-        assert failed["reason"] in [finding["found"] for finding in reused.json("doctor", code=1)]
+        (failed,) = stack.json("verify", topology, code=1)["protections"]["failed"]
+        assert failed["reason"] in [finding["found"] for finding in stack.json("doctor", code=1)]
         return str(failed["reason"])
 
     with paused_keeper():
@@ -125,15 +127,15 @@ def test_verify_and_doctor_report_an_unprotected_service(reused: Stack, service:
         remove_protection(service)
         assert reported_problem().startswith("IP forwarding is enabled for the DHCP and DNS service")
     until(lambda: is_protected(service), "the protection is back")
-    assert "dns" in {assumption["kind"] for assumption in reused.json("verify", topology)["assumptions"]}
+    assert "dns" in {assumption["kind"] for assumption in stack.json("verify", topology)["assumptions"]}
 
 
-def test_a_new_daemon_protects_a_running_service(reused: Stack, service: Host) -> None:
+def test_a_new_daemon_protects_a_running_service(stack: Stack, service: Host) -> None:
     dnsmasq = (service_directory() / "pid").read_text()
-    reused.kill_daemon()
+    stack.kill_daemon()
     kill(keeper_pid())
     remove_protection(service)
-    reused.cli("up")
+    stack.cli("up")
     until(lambda: is_protected(service), "the service is protected")
     assert (service_directory() / "pid").read_text() == dnsmasq
 
@@ -256,7 +258,7 @@ def test_a_client_releases_its_ipv6_lease_and_cannot_disable_its_reservation(ser
 
 
 def test_a_machine_behind_an_uplink_cannot_make_the_service_reply_to_an_endpoint(
-    reused: Stack, service: Host, tmp_path: Path
+    stack: Stack, service: Host, tmp_path: Path
 ) -> None:
     file = tmp_path / "guarded.json"
     topology = json.loads(file.read_text())
@@ -273,11 +275,11 @@ def test_a_machine_behind_an_uplink_cannot_make_the_service_reply_to_an_endpoint
         "02:00:00:00:00:99", service.mac, VICTIM.ip, service.ip, 17, frames.udp(7000, 53, query)
     )
     with outsider("lan", "lan0", "10.1.0.99/24"):
-        reused.apply(file)
+        stack.apply(file)
         until_pinged("lan", "10.1.0.13", "the uplink carries frames")
         ask_service(VICTIM, service)
         with capture(VICTIM.namespace) as received:
             send_to_service(service, forged, namespace="lan")
             ask_service(VICTIM, service)
-        reused.cli("destroy", "guarded", "--yes")
+        stack.cli("destroy", "guarded", "--yes")
     assert not any(b"reflected" in frame for frame in received)

@@ -11,8 +11,11 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.service_limits import assert_confined, confining
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack, as_before, kill
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 PRELUDE = """
 import ctypes, errno, os, socket, sys

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.scenarios.sflow import (
     BRIDGE,
@@ -25,7 +25,6 @@ from tests.support.traffic.pings import until_pinged
 from tests.support.traffic.sflow_collector import collecting
 from tests.support.waiting import until
 
-stack = reused
 LOOPBACK = "127.0.0.1"
 
 

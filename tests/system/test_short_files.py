@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.samples.short_files import line_of
 from tests.support.traffic.pings import pings
-
-stack = reused
 
 SHORT = """\
 name: short

@@ -11,11 +11,9 @@ import yaml
 
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import apply_lan, example
 from tests.support.traffic.pings import pings
-
-stack = reused
 
 NODE = "{kind: namespace, tenant: red, interfaces: {eth0: {network: red-web, ip: auto}}}\n"
 

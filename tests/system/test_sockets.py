@@ -9,8 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
+
+stack = fresh_stack
 
 pytestmark = pytest.mark.default
 

@@ -15,7 +15,7 @@ import pytest
 
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
@@ -25,8 +25,6 @@ from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
 from tests.support.waiting import until
 from vswitchctl.topology.load import load_text
-
-stack = reused
 
 EDGE = """
 name: edge

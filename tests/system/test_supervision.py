@@ -9,8 +9,11 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return, server_pid
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack, machine
 from tests.support.waiting import until
+
+stack = fresh_stack
 
 FILE = """
 name: kept

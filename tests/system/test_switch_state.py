@@ -7,16 +7,17 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import (
     CLIENT,
     TALK,
     WEB,
-    control,
     neighbour,
     pings,
     process,
@@ -26,12 +27,12 @@ from tests.support.scenarios.acl import (
 from tests.support.scenarios.rate_limits import example as limits
 from tests.support.waiting import until
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 
 def lines(stack: Stack) -> list[str]:
     """Every connection, as ovs-appctl prints it."""
-    return run("ovs-appctl", "--target", str(control(stack)), "dpctl/dump-conntrack").splitlines()
+    return appctl(stack, "dpctl/dump-conntrack").splitlines()
 
 
 def as_documented(stack: Stack, command: str) -> None:

@@ -7,7 +7,10 @@ import random
 from pathlib import Path
 from typing import Any
 
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+
+stack = fresh_stack
 
 TEXT = """\
 # Ticket 4711: café

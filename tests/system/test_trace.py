@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import (
@@ -30,8 +31,6 @@ from tests.support.scenarios.acl import (
 )
 from tests.support.scenarios.reject import example as rejecting
 from vswitchctl.topology.load import load
-
-stack = reused
 
 
 @pytest.mark.parametrize("file", ["two-tenants.yaml", "routed.yaml"])
@@ -148,8 +147,7 @@ def test_a_trace_changes_nothing(web_acl: tuple[Stack, Path]) -> None:
     stack, _ = web_acl
 
     def zones() -> str:
-        control = next(stack.rundir.glob("ovs-vswitchd.*.ctl"))
-        return run("ovs-appctl", "--target", str(control), "dpctl/dump-conntrack")
+        return appctl(stack, "dpctl/dump-conntrack")
 
     before = zones()
     views = stack.json("flows", "br-web", "--table", "acl_to", "--acl", "web")

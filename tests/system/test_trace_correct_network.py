@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, running
+from tests.support.daemon.stack import Stack, destroy_all
 from tests.support.daemon.traces import traced
 from tests.support.traffic.background_ping import pinging
 from tests.support.traffic.pings import pings, until_addressed
@@ -67,7 +67,7 @@ ROUTER = "vt-router"
 
 
 @pytest.fixture(scope="module")
-def office(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def office(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     file = tmp_path_factory.mktemp("office") / "office.yaml"
     file.write_text(TOPOLOGY)
     run("ip", "netns", "add", ROUTER)
@@ -76,10 +76,10 @@ def office(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
         run("ip", "-n", ROUTER, "address", "add", "198.51.100.1/24", "dev", "eth0")
         run("ip", "-n", ROUTER, "address", "add", "fd00:9::1/64", "dev", "eth0", "nodad")
         run("ip", "-n", ROUTER, "link", "set", "eth0", "up")
-        with running() as stack:
-            stack.apply(file)
-            until_addressed("open", "shut")
-            yield stack
+        shared.apply(file)
+        until_addressed("open", "shut")
+        yield shared
+        destroy_all(shared)
     finally:
         run("ip", "link", "delete", "vt-wan0", check=False)
         run("ip", "netns", "delete", ROUTER)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.commands import run
+from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import ANSWERED, SILENCE, ask, pings, server
@@ -108,8 +108,7 @@ def test_a_connection_that_conntrack_knows_is_traced_as_part_of_it(edge: tuple[S
     assert not traced(stack, "wan", "web", **reply)["delivered"]
     assert pings("web", SITE)
     assert ask("web", SITE, 9999, "udp") == "refused", "the site's kernel says so by ICMP"
-    control = next(stack.rundir.glob("ovs-vswitchd.*.ctl"))
-    known = run("ovs-appctl", "--target", str(control), "dpctl/dump-conntrack", "netdev@ovs-netdev")
+    known = appctl(stack, "dpctl/dump-conntrack")
     (port,) = set(re.findall(rf"udp,orig=\(src={WEB},dst={SITE},sport=(\d+),dport=9999\)", known))
     opened = f"ip_src={WEB},ip_dst={SITE}"
     echo, datagram = f"icmp,{opened},icmp_type=8", f"udp,{opened},udp_src={port},udp_dst=9999"

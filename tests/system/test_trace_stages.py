@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, running
+from tests.support.daemon.stack import Stack, destroy_all
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import SILENCE, ask, server
 from tests.support.scenarios.outsiders import outsider
@@ -84,12 +84,13 @@ def line_of(text: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def office(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def office(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     file = tmp_path_factory.mktemp("office") / "office.yaml"
     file.write_text(TOPOLOGY)
-    with outsider("vt-router", "vt-wan0", "198.51.100.1/24"), running() as stack:
-        stack.apply(file)
-        yield stack
+    with outsider("vt-router", "vt-wan0", "198.51.100.1/24"):
+        shared.apply(file)
+        yield shared
+        destroy_all(shared)
 
 
 def stages(stack: Stack, arguments: str, code: int = 0) -> list[tuple[str, str]]:

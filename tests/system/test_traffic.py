@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import ask, process, server
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
-
-stack = reused
 
 TOPOLOGY = """\
 name: seen

@@ -11,10 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.support.commands import run
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
-
-stack = reused
 
 USER = 4711
 TOPOLOGY = """

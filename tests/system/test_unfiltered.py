@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import process
 from tests.support.traffic import frames
 from tests.support.traffic.frames import SOURCE_OPTION, TARGET_OPTION, Host, neighbour
 from tests.support.traffic.icmpv6_types import NA, NS, RS
 from tests.support.traffic.pings import until_addressed
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 NEEDS = """
 name: needs
@@ -141,7 +141,6 @@ def test_vrrp_advertises_from_its_virtual_mac_and_the_router_s_own_address(needs
 
 TFTP_SERVER = """
 import socket
-import socket
 asked = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 asked.bind(("10.8.0.2", 69))
 print("ready", flush=True)
@@ -156,7 +155,6 @@ while True:
 """
 TFTP_CLIENT = """
 import socket
-import socket
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
     asking.settimeout(10)
     asking.sendto(b"\\0\\1pxelinux.0\\0octet\\0", ("10.8.0.2", 69))
@@ -170,7 +168,10 @@ import socket
 with socket.create_server(("10.8.0.2", 21)) as server:
     print("ready", flush=True)
     control, _ = server.accept()
-    said = control.makefile("r", newline="\\r\\n").readline()
+    commands = control.makefile("r", newline="\\r\\n")
+    commands.readline()
+    control.sendall(b"230 logged in\\r\\n")
+    said = commands.readline()
     port = [int(n) for n in said.removeprefix("PORT ").strip().split(",")]
     control.sendall(b"200 PORT\\r\\n")
     address = ".".join(map(str, port[:4])), port[4] * 256 + port[5]
@@ -181,6 +182,9 @@ with socket.create_server(("10.8.0.2", 21)) as server:
 FTP_CLIENT = """
 import socket
 control = socket.create_connection(("10.8.0.2", 21), 10)
+# The kernel's helper reads only commands that follow a complete line (find_nl_seq in nf_conntrack_ftp.c).
+control.sendall(b"USER anonymous\\r\\n")
+control.recv(100)
 with socket.create_server(("10.8.0.1", 0)) as waiting:
     waiting.settimeout(10)
     port = waiting.getsockname()[1]

@@ -7,6 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.support.control_characters import ESCAPED, HOSTILE, assert_is_text
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.samples.costly_files import site, subnets, with_nat
 from tests.support.traffic.pings import until_pinged
@@ -14,6 +15,8 @@ from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.topology import Topology
 from vswitchctl.settings import Settings
+
+stack = fresh_stack
 
 
 def test_labels_and_file_names_are_escaped(stack: Stack, tmp_path: Path) -> None:

@@ -3,13 +3,10 @@
 import pytest
 
 from tests.support.commands import run
-from tests.support.daemon.stack import reused
 from tests.support.scenarios.bonds import DEVICES, bonded, pull
 from tests.support.switch.rack_switch import OUTSIDE, rack_switch
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
-
-stack = reused
 
 
 def wait_for_health(stack, health, words=""):

@@ -9,11 +9,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.daemon.stack import Stack, reused
+from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.acl import example
-
-stack = reused
 
 RULES: dict[str, list[dict[str, Any]]] = {
     "server": [

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.daemon.stack import Stack, reused
+import pytest
+
+from tests.support.daemon.stack import Stack
 from tests.support.traffic.pings import pings
 
-stack = reused
+pytestmark = pytest.mark.both_datapaths
 
 TOPOLOGY = """\
 name: peer

@@ -21,6 +21,8 @@ from tests.support.traffic.packets import checksum
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import PATIENCE
 
+pytestmark = pytest.mark.both_datapaths
+
 WIRE = """
 name: wire
 tenants: {red: {}, blue: {}}

@@ -15,14 +15,13 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-import pytest
 
 from tests.support.api.rest import rest
 from tests.support.commands import run
 from tests.support.daemon import forked
 from tests.support.daemon.service_limits import confining
 from tests.support.diagnostics import noted_on_failure
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 
@@ -132,25 +131,31 @@ def machine() -> dict[str, list[str]]:
 
 
 @contextlib.contextmanager
-def running() -> Iterator[Stack]:
-    """Afterwards everything it holds is destroyed, stopped and checked for leaks."""
+def started() -> Iterator[Stack]:
+    """Start vswitchctl in new directories, and purge it at the end, in whatever state it is."""
     before = machine()
-    with as_before():
-        directory = Path(tempfile.mkdtemp(prefix="vs", dir="/tmp"))
-        it = Stack(directory)
+    directory = Path(tempfile.mkdtemp(prefix="vs", dir="/tmp"))
+    it = Stack(directory)
+    try:
+        with noted_on_failure():
+            it.cli("up")
+            yield it
+    finally:
         try:
-            with noted_on_failure():
-                it.cli("up")
-                yield it
-                destroy_all(it)
+            it.cli("down", "--purge")
+        except BaseException:
+            clear(it, before)
+            raise
         finally:
-            try:
-                it.cli("down", "--purge")
-            except BaseException:
-                clear(it, before)
-                raise
-            finally:
-                shutil.rmtree(directory, ignore_errors=True)
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def running() -> Iterator[Stack]:
+    """Start vswitchctl. At the end, destroy its topologies, stop it, and check that nothing is left."""
+    with as_before(), started() as it:
+        yield it
+        destroy_all(it)
 
 
 def clear(stack: Stack, before: dict[str, list[str]]) -> None:
@@ -170,35 +175,16 @@ def clear(stack: Stack, before: dict[str, list[str]]) -> None:
 def as_before() -> Iterator[None]:
     before = machine()
     yield
-    until(lambda: machine() == before, f"the machine is as it was: {before}, now {machine()}")
+    try:
+        until(lambda: machine() == before, "the links, namespaces and processes are as they were")
+    except AssertionError:
+        assert machine() == before  # This comparison shows the difference.
+        raise
 
 
 def destroy_all(stack: Stack) -> None:
-    for view in stack.json("show", "topologies"):
-        stack.cli("destroy", view["name"], "--yes")
-
-
-@pytest.fixture
-def stack() -> Iterator[Stack]:
-    """A running one, which is the test's own."""
-    with running() as it:
-        yield it
-
-
-@pytest.fixture(scope="module")
-def shared() -> Iterator[Stack]:
-    """A running one for all tests of a file. As it is, for those that only ask and send packets."""
-    with running() as it:
-        yield it
-
-
-@pytest.fixture
-def reused(shared: Stack) -> Iterator[Stack]:
-    """`shared` without a topology, as each test finds and leaves it; whoever ends the daemon starts it again.
-
-    For files whose tests ask nothing of the past, such as generations: `stack = reused`.
-    """
-    shared.cli("up")
-    with as_before():
-        yield shared
-        destroy_all(shared)
+    """Destroy every topology. The API does this in half the time of the command."""
+    with stack.http() as http:
+        for view in http.get("/topologies").raise_for_status().json():
+            reply = http.delete(f"/topologies/{view['name']}", params={"wait": PATIENCE}, timeout=scaled(120))
+            assert reply.status_code == 200, f"cannot destroy {view['name']}: {reply.text}\n{stack.log()}"

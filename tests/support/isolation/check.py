@@ -32,6 +32,7 @@ from tests.support.isolation.oracle import Place, Probe, find_violation, may_see
 from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, build, parse, read_mark
 from tests.support.isolation.probes import IPV4_BROADCAST, ProbeChooser, Targets, own_tags
 from tests.support.isolation.world import MANAGEMENT_DEVICE, World
+from tests.support.switch.upcalls import Upcalls
 from tests.support.traffic.frames import BROADCAST
 from tests.support.waiting import PATIENCE
 from vswitchctl.time_scale import scaled
@@ -78,6 +79,7 @@ class _Experiment:
         self.listeners = listeners
         self.services = world.services(example)
         listeners.listen_everywhere(world, example, self.services)
+        self.upcalls = Upcalls()
         self.probes: list[Probe] = []
         """The number in the mark of a packet is an index into this list."""
         for station, sock in listeners.sockets.items():
@@ -306,11 +308,14 @@ class _Experiment:
         for start in range(0, len(packets), MAX_BATCH_FRAMES):
             for packet in packets[start : start + MAX_BATCH_FRAMES]:
                 self.send(sender, packet)
+            self.upcalls.wait()
             self.deliver(self.broadcast_control(pacer))
         # A leaked packet can still be on its way through a host, a service or another network.
         for control in (*self.host_controls(), *map(self.broadcast_control, self.example.stations)):
             self.deliver(control)
+        self.upcalls.wait()
         self.listeners.receive(0)
+        assert self.upcalls.dropped() == 0, "some probes never reached the switch"
 
     def violations(self) -> list[str]:
         """Return one description for each combination of a broken rule, a sender and a place."""

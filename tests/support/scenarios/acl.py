@@ -148,11 +148,6 @@ def apply_lan(stack: Stack, file: Path, text: str) -> None:
         run("ip", "netns", "exec", namespace, "sysctl", "-qw", "net.ipv6.conf.all.accept_dad=0", check=False)
 
 
-def control(stack: Stack) -> Path:
-    (path,) = stack.rundir.glob("ovs-vswitchd.*.ctl")
-    return path
-
-
 def zones_of(stack: Stack, bridge: str) -> dict[str, int]:
     """Port number -> zone of the interfaces with ACLs."""
     found = re.findall(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.commands import run
+from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import FAR, FILE, RED2
 from tests.support.traffic.frames import socket_in
@@ -26,7 +26,7 @@ def check_idle_udp_connection(stack: Stack, directory: Path, silence: float) -> 
     (directory / "nat.yaml").write_text(yaml.safe_dump(topology))
     stack.apply(directory / "nat.yaml")
     until(lambda: stack.vsctl("list", "CT_Zone").count("_uuid") == 3, "the routers and the ACL have timeouts")
-    _appctl(stack, "revalidator/wait")
+    appctl(stack, "revalidator/wait")
     with (
         socket_in(RED2, socket.AF_INET, socket.SOCK_DGRAM) as client,
         socket_in("far", socket.AF_INET, socket.SOCK_DGRAM) as server,
@@ -43,11 +43,6 @@ def check_idle_udp_connection(stack: Stack, directory: Path, silence: float) -> 
             assert client.recv(100) == b"reply"
 
 
-def _appctl(stack: Stack, *arguments: str) -> str:
-    (control_socket,) = stack.rundir.glob("ovs-vswitchd.*ctl")
-    return run("ovs-appctl", "-t", str(control_socket), *arguments)
-
-
 def _timeouts(stack: Stack) -> list[int]:
-    entries = _appctl(stack, "dpctl/dump-conntrack", "-s")
+    entries = appctl(stack, "dpctl/dump-conntrack", "-s")
     return [int(seconds) for seconds in re.findall(rf"dport={PORT}\b.*zone=.*timeout=(\d+)", entries)]

@@ -11,6 +11,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from pyroute2 import netns
 
+from tests.support.switch.upcalls import Upcalls
 from vswitchctl.time_scale import scaled
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
@@ -139,6 +140,7 @@ def delivered(sender: Host, tried: Mapping[str, bytes], receiver: Host, *fences:
     ):
         for frame in tried.values():
             sending.send(frame)
+        Upcalls().wait()
         for fence in fences:
             sending.send(fence)
             heard |= heard_until(hearing, fence)
@@ -152,4 +154,8 @@ def heard_until(sock: socket.socket, fence: bytes) -> set[bytes]:
         data, address = sock.recvfrom(65535)
         if address[2] != socket.PACKET_OUTGOING:
             heard.add(data)
+            # The kernel datapath removes the padding of an IP packet that passes conntrack
+            # (ovs_ct_execute in net/openvswitch/conntrack.c).
+            if data[12:14] in (b"\x08\x00", b"\x86\xdd"):
+                heard.add(data.ljust(60, b"\0"))
     return heard
