@@ -17,6 +17,7 @@ import yaml
 from os_ken.lib.packet import icmp
 
 from tests.support.migration.guests import HYPERVISORS, GuestLab
+from tests.support.migration.traffic import add_ipv6_address, console
 from tests.support.scenarios.mirrors import recording
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
@@ -45,6 +46,8 @@ def lab(hosts: GuestLab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[G
     document["links"] += [{"ends": ["ids:eth0", "br-3"]}, {"ends": [f"watcher:{SENSOR_MAC}", "br-1"]}]
     file = tmp_path_factory.mktemp("mirrors") / "hosts.yaml"
     file.write_text(yaml.safe_dump(document, sort_keys=False))
+    with console(hosts, "db") as guest:
+        add_ipv6_address(guest)  # Otherwise `verify` fails once the VM no longer counts as booting.
     try:
         hosts.define("hv1", "watcher", SENSOR_MAC, "10.9.0.1/24")
         hosts.boot("hv1", "watcher")

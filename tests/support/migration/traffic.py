@@ -71,11 +71,17 @@ def console(hosts: GuestLab, name: str) -> Iterator[Console]:
         one.close()
 
 
-def open_streams(guest: Console) -> None:
-    """It opens a connection of each kind, and says nothing more; and would hear who comes uninvited."""
+def add_ipv6_address(guest: Console) -> None:
+    """Give `db` the IPv6 address that the file declares. Its kernel command line sets only IPv4."""
     if not guest.succeeds(f"ip address show dev eth0 | grep -q {GUESTS['6']}"):
         assert guest.succeeds(f"ip address add {GUESTS['6']}/64 dev eth0")
         until(lambda: not guest.succeeds("ip address show dev eth0 | grep -q tentative"), "it has IPv6")
+
+
+def open_streams(guest: Console) -> None:
+    """It opens a connection of each kind, and says nothing more; and would hear who comes uninvited."""
+    add_ipv6_address(guest)
+    if not guest.succeeds("test -L /bin/hear"):
         for version in GUESTS:
             guest.run(f"{{ netcat -{version}kul {DENIED} </dev/null >>/tmp/uninvited & }}")
         guest.run("ln -s netcat /bin/hear")
