@@ -108,6 +108,8 @@ def test_an_unknown_setting_without_a_value_is_refused_by_an_apply_too(cli: Comm
 
 @pytest.mark.parametrize("variable", ["", "VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"])
 def test_both_modes_ask_at_the_same_socket(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if name.startswith("VSWITCHCTL_")]:
+        monkeypatch.delenv(name)  # The caller's own variables, such as VSWITCHCTL_CACHE, need validation.
     for name in ("VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"):
         monkeypatch.setenv(name, "/here" if name == variable else "")
     assert _socket_without_validation(Invocation()) == Settings().api_socket
