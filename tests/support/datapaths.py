@@ -16,6 +16,11 @@ DATAPATH_TYPES = {"kernel": "system", "userspace": "netdev"}
 """The names of the datapaths in Open vSwitch."""
 
 
+def has_kernel_datapath():
+    """Return whether a switch that this run starts offers the kernel datapath."""
+    return MODULE.exists() and str(WITHOUT_KERNEL_DATAPATH) not in os.environ["PATH"].split(os.pathsep)
+
+
 def pytest_addoption(parser):
     parser.addoption(
         "--datapath",

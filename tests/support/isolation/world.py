@@ -15,6 +15,7 @@ from pyroute2 import netns
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.datapaths import has_kernel_datapath
 from tests.support.isolation.generator import TOPOLOGY_NAME, underlay_hosts
 from tests.support.isolation.model import Address, Example, Network, Station
 from tests.support.lab.labs import Lab
@@ -161,7 +162,7 @@ class World:
     def applied(self, example: Example, file: Path) -> Iterator[None]:
         """Apply the example on permissive hosts. Afterwards, restore the hosts to their former state."""
         first_host = next(iter(self.hosts.values()))
-        is_userspace = not Path("/sys/module/openvswitch").exists()
+        is_userspace = not has_kernel_datapath()
         with ExitStack() as cleanup:
             for host in self.hosts.values():
                 cleanup.callback(host.namespace.set_sysctls, host.namespace.set_sysctls(PERMISSIVE_HOST))
