@@ -30,6 +30,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -41,11 +42,14 @@ from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import DATABASE
+from vswitchctl.intent.write_command import TopologyWrite
 from vswitchctl.lab.lab import API_SOCKET, LABS
 from vswitchctl.lab.machine import Machine
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Topology, count_of
 from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.prepare import prepare
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.settings import Settings
 
 SIZES = (10, 100, 1000)
@@ -170,8 +174,9 @@ def write_seconds(there: Database, hosts: int) -> float:
     intent, topology = IntentDatabase(there.remote, host="elsewhere", timeout=SECONDS), world(hosts // HOSTS)
     try:
         intent.read()
+        request = DocumentRequest(TopologyDocument(topology=topology), is_checked=False)
         began = time.monotonic()
-        intent.write(topology, {})
+        intent.commit(TopologyWrite(topology.name, partial(prepare, request), count_of(topology)))
         took = time.monotonic() - began
         intent.delete(topology.name)
     finally:

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
+from tests.support.database.clients import Client
 from tests.support.switch.instances import HostNamespace, Ovs, database, wait_exit
 from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes import database_file
@@ -23,7 +24,6 @@ from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pi
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
 from vswitchctl.errors import UserError
-from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.settings import Settings
 
@@ -186,7 +186,7 @@ def test_the_intent_database_is_started_again_while_somebody_keeps_it(
     log = RestartLog(settings.run_dir)
     with contextlib.closing(Supervisor(embedded.intent_servers(), log)) as supervisor:
         supervisor.start()
-        database = IntentDatabase(settings.intent_remote, host="h", timeout=PATIENCE)
+        database = Client(settings.intent_remote, host="h", timeout=PATIENCE)
         with contextlib.closing(database):
             for _ in range(2):
                 assert database.read() == {}
@@ -439,7 +439,7 @@ def test_rules_of_a_database_without_lines_are_upgraded(
 
     embedded.up_intent()
 
-    database = IntentDatabase(settings.intent_remote, host="h", timeout=PATIENCE)
+    database = Client(settings.intent_remote, host="h", timeout=PATIENCE)
     try:
         stored = database.read()["kept"]
         assert stored.source("acls/web", 1) == "kept.yaml:7"

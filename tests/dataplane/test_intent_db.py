@@ -15,7 +15,7 @@ from threading import Barrier, Event
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, lans, rich
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, lans, rich
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
@@ -29,6 +29,7 @@ from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE, NON_I
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, entities
+from vswitchctl.planning.requests import PolicyRequest
 
 __all__ = ["connect"]
 
@@ -65,7 +66,7 @@ def test_what_a_client_wrote_is_not_made_again_of_its_rows(connect: Open) -> Non
     read = db.read()["rich"].topology
     assert [read.nodes[name] is node for name, node in topology.nodes.items()] == [True] * len(topology.nodes)
     rule = Rule(direction="in", action="allow")
-    db.write_policy("rich", PolicyChange("acls", "late", (rule,)), lambda stored: None)
+    db.write_policy("rich", PolicyChange("acls", "late", (rule,)))
     assert db.read()["rich"].topology.acls["late"] == (rule,)
     assert db.read() == connect().read()
 
@@ -125,7 +126,7 @@ def test_one_acl_is_written_read_and_removed_and_nothing_else_is_touched(connect
     first = db.write(rich(), sources)
     seen = other.wait_for("rich")
     change = acl("web", 8080)
-    written = db.write_policy("rich", change, fine)
+    written = db.write_policy("rich", change)
     expected = change.applied(first.topology)
     assert (written.topology, written.generation) == (expected, 2)
     for read in (db.read()["rich"], other.wait_for("rich", 2)):
@@ -141,9 +142,9 @@ def test_one_acl_is_written_read_and_removed_and_nothing_else_is_touched(connect
         for name in kept
         for a, b in zip(again.topology.acls[name], seen.topology.acls[name], strict=True)
     )
-    db.write_policy("rich", acl("fresh", 1), fine)
+    db.write_policy("rich", acl("fresh", 1))
     assert list(db.read()["rich"].topology.acls) == [*first.topology.acls, "fresh"]
-    db.write_policy("rich", PolicyChange("acls", "fresh", None), fine)
+    db.write_policy("rich", PolicyChange("acls", "fresh", None))
     assert other.wait_for("rich", 4) == db.read()["rich"]
     assert connect().read()["rich"] == db.read()["rich"], "read anew it is the same"
 
@@ -151,9 +152,9 @@ def test_one_acl_is_written_read_and_removed_and_nothing_else_is_touched(connect
 def test_the_same_acl_again_is_no_new_generation(connect: Open) -> None:
     db = connect()
     db.write(rich(), {})
-    assert [db.write_policy("rich", acl("web", 1), fine).generation for _ in range(2)] == [2, 2]
+    assert [db.write_policy("rich", acl("web", 1)).generation for _ in range(2)] == [2, 2]
     moved = replace(acl("web", 1), source="elsewhere.yaml:7")
-    assert db.write_policy("rich", moved, fine).generation == 2
+    assert db.write_policy("rich", moved).generation == 2
     assert db.read()["rich"].sources["acls/web"] == "elsewhere.yaml:7"
 
 
@@ -172,7 +173,7 @@ def test_lines_that_move_are_written_and_read_and_change_nothing_else(connect: O
         assert getattr(again.topology, name) is getattr(seen.topology, name), f"{name} is not compiled anew"
     web = acl("web", 80)
     change = replace(web, value=web.value * 2, lines=(3, 9))
-    db.write_policy("rich", change, fine)
+    db.write_policy("rich", change)
     found = {entity: line for entity, line in db.read()["rich"].sources.items() if "acls/web" in entity}
     assert found == {"acls/web": "web.yaml:1", "acls/web/1": "web.yaml:3", "acls/web/2": "web.yaml:9"}
 
@@ -181,18 +182,14 @@ def test_an_acl_for_another_generation_or_topology_or_that_is_refused_changes_no
     db = connect()
     before = db.write(rich(), {})
 
-    def refuse(stored: Stored) -> None:
-        assert stored.topology.acls["web"] == acl("web", 1).value
-        raise InvalidTopology(("no",))
-
     with pytest.raises(Conflict, match="expects generation 7, but the topology is at generation 1"):
-        db.write_policy("rich", acl("web", 1), fine, expected_generation=7)
+        db.write_policy("rich", acl("web", 1), expected_generation=7)
     with pytest.raises(NotFound, match="topology 'none' does not exist"):
-        db.write_policy("none", acl("web", 1), fine)
+        db.write_policy("none", acl("web", 1))
     with pytest.raises(NotFound, match="'rich' has no group named 'none'"):
-        db.write_policy("rich", PolicyChange("groups", "none", None), fine)
-    with pytest.raises(InvalidTopology, match="no"):
-        db.write_policy("rich", acl("web", 1), refuse)
+        db.write_policy("rich", PolicyChange("groups", "none", None))
+    with pytest.raises(InvalidTopology, match="the ACL has no rules"):
+        db.submit(PolicyRequest("rich", PolicyChange("acls", "web", ())))
     assert db.read()["rich"] == before
 
 
@@ -205,7 +202,7 @@ def test_many_clients_change_acls_of_one_topology_at_once(connect: Open) -> None
     def change(number: int) -> None:
         gate.wait()
         for port in range(1, 6):
-            clients[number].write_policy("rich", acl(f"acl{number}", port), fine)
+            clients[number].write_policy("rich", acl(f"acl{number}", port))
 
     with ThreadPoolExecutor(len(clients)) as pool:
         list(pool.map(change, range(len(clients))))
@@ -227,7 +224,7 @@ def test_any_edit_reads_as_if_read_anew() -> None:
         def edits(topology: Topology) -> None:
             written = writer.write(topology.model_copy(update={"name": "any"}), {})
             for name in list(written.topology.acls):
-                written = writer.write_policy("any", acl(name, 7), fine)
+                written = writer.write_policy("any", acl(name, 7))
             with contextlib.closing(Client(running.remote, host="hv1", timeout=SECONDS)) as fresh:
                 anew = fresh.read()["any"]
             assert reader.wait_for("any", written.generation) == writer.read()["any"] == anew
@@ -755,7 +752,6 @@ def test_a_server_that_went_away(connect: Open, server: IntentServer) -> None:
     db = connect(timeout=3)
     assert list(db.read()) == ["l"]
     server.kill()
-    # Until the client notices, a write that changes nothing needs no server.
     until(lambda: not db.connected, "the client has noticed")
     for call in calls(db)[:2]:
         with pytest.raises(Unreachable, match="no server responds at that address"):

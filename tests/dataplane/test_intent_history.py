@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 
 from tests.support.commands import run
-from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, lans, rich
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, document_write, lans, rich
 from tests.support.database.intent_server import IntentServer, intent_server, unclustered_server
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
@@ -23,10 +23,8 @@ from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
 from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.topology.change_set import document_change_set
 
 __all__ = ["connect"]
 
@@ -44,9 +42,9 @@ def test_every_generation_is_kept_with_its_document(connect: Open) -> None:
     first = db.write(rich(), sources)
     second = db.write(rich(links=RICH["links"][::-1], description="two"), {"nodes/zz": "rich.yaml:9"})
     other.wait_for("rich", 2)
-    other.write_policy("rich", acl("web", 80), fine)
+    other.write_policy("rich", acl("web", 80))
     third = other.read()["rich"]
-    other.write_policy("rich", PolicyChange("groups", "ends", None), fine)
+    other.write_policy("rich", PolicyChange("groups", "ends", None))
     fourth = other.read()["rich"]
     db.wait_for("rich", 4)
     db.delete("rich")
@@ -113,8 +111,8 @@ def test_any_history_of_edits_comes_back() -> None:
             written = db.write(topology.model_copy(update={"name": "any"}), {"topology": "any.yaml:1"})
             known.append(written)
             for name in list(written.topology.acls)[:2]:
-                db.write_policy("any", acl(name, 7), fine)
-                db.write_policy("any", replace(acl(name, 7), source="moved.yaml:3"), fine)
+                db.write_policy("any", acl(name, 7))
+                db.write_policy("any", replace(acl(name, 7), source="moved.yaml:3"))
                 known.append(db.read()["any"])
             known[-1] = db.write(known[-1].topology, {"topology": "any.yaml:2"})
             if len(known) % 2:
@@ -132,8 +130,8 @@ def test_a_change_of_policy_stores_what_it_changes(connect: Open, server: Intent
     wide = lans("wide", *(f"net{n}" for n in range(2000)))
     db.write(wide, {entity: f"wide.yaml:{line}" for line, entity in enumerate(entities(wide))})
     before = server.versions(*CONTENT)
-    db.write_policy("wide", acl("web", 80), fine)
-    db.write_policy("wide", acl("web", 81), fine)
+    db.write_policy("wide", acl("web", 80))
+    db.write_policy("wide", acl("web", 81))
     after = server.versions(*CONTENT)
     rows = {row["number"]: row["back"] for row in server.rows("Generation")}
     assert max(map(len, rows.values())) < 300 and rows[3] == ""
@@ -149,7 +147,7 @@ def test_so_many_generations_are_kept(connect: Open, server: IntentServer) -> No
     db = connect()
     db.write(lans("l"), {})
     for port in range(1, MAX_GENERATIONS + 5):
-        db.write_policy("l", acl("web", port), fine)
+        db.write_policy("l", acl("web", port))
     assert numbers(db, "l") == list(range(6, MAX_GENERATIONS + 6))
     assert len(server.rows("Generation")) == MAX_GENERATIONS
     oldest, _ = db.document("l", 6)
@@ -181,7 +179,7 @@ def test_many_writers_leave_one_unbroken_history(connect: Open) -> None:
     def change(writer: int) -> None:
         barrier.wait()
         for port in range(1, 8):
-            clients[writer].write_policy("l", acl(f"acl{writer}", port), fine)
+            clients[writer].write_policy("l", acl(f"acl{writer}", port))
 
     with ThreadPoolExecutor(len(clients)) as pool:
         list(pool.map(change, range(len(clients))))
@@ -244,7 +242,7 @@ def test_a_database_of_an_older_version_gets_a_history(tmp_path: Path, connect: 
         (only,) = db.history("rich")
         assert (only.number, only.time, only.summary) == (2, None, UNKNOWN_SUMMARY)
         assert db.document("rich", 2)[0] == rich(description="two")
-        db.write_policy("rich", acl("web", 80), fine)
+        db.write_policy("rich", acl("web", 80))
         assert [(one.number, one.kind) for one in db.history("rich")] == [(2, "apply"), (3, "policy")]
         assert db.document("rich", 2) == (rich(description="two"), {"nodes/zz": "rich.yaml:9"})
 
@@ -259,7 +257,7 @@ def test_a_history_that_an_older_version_wrote_past_begins_anew(connect: Open, s
     assert [(one.number, one.summary) for one in db.history("l")] == [(5, UNKNOWN_SUMMARY)]
     with pytest.raises(NotFound):
         db.document("l", 1)
-    db.write_policy("l", acl("web", 80), fine)
+    db.write_policy("l", acl("web", 80))
     assert numbers(db, "l") == [5, 6]
     assert db.document("l", 5)[0] == lans("l")
 
@@ -268,7 +266,7 @@ def test_any_change_set_can_be_written_and_rolled_back(connect: Open) -> None:
     db = connect()
     first = db.write(lans("l", "red"), {"networks/red": "l.yaml:3"})
     topology, sources = lans("l", "blue", "red", bridge="br-new"), {"networks/blue": "l.yaml:3"}
-    db.write_entities(EntityWrite("l", lambda stored: document_change_set(stored, topology, sources)))
+    db.commit(replace(document_write(topology, sources), document_size=None))
     stored = connect().read()["l"]
     assert (stored.topology, stored.sources, stored.tags) == (topology, sources, {"red": 1, "blue": 2})
     assert db.document("l", 1) == (first.topology, first.sources)

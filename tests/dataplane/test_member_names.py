@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.database.clients import Client
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.members import JoiningNic
@@ -40,7 +41,7 @@ def nic(number: int, name: str = "web1") -> JoiningNic:
 
 
 def connect(socket: Path, host: str) -> contextlib.closing[IntentDatabase]:
-    return contextlib.closing(IntentDatabase(f"unix:{socket}", host=host, timeout=PATIENCE))
+    return contextlib.closing(Client(f"unix:{socket}", host=host, timeout=PATIENCE))
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.database.clients import policy_write
+from tests.support.database.clients import Client
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
@@ -50,9 +50,7 @@ def nic(number: int) -> JoiningNic:
 @pytest.fixture
 def hosts(intent_db_socket: Path) -> Iterator[tuple[IntentDatabase, IntentDatabase]]:
     with contextlib.ExitStack() as stack:
-        opened = [
-            IntentDatabase(f"unix:{intent_db_socket}", host=name, timeout=PATIENCE) for name in ("hv1", "hv2")
-        ]
+        opened = [Client(f"unix:{intent_db_socket}", host=name, timeout=PATIENCE) for name in ("hv1", "hv2")]
         for database in opened:
             stack.callback(database.close)
         yield opened[0], opened[1]
@@ -129,7 +127,7 @@ def test_a_machine_made_anew_has_its_address_again(hosts: tuple[IntentDatabase, 
     one.report_members([nic(1)._replace(domain="anew"), nic(2)])
     assert addresses(one) == addresses(one, before.topology)
     before = one.read()["site"]
-    one.write_entities(policy_write("site", PolicyChange("acls", "web", ())))
+    one.write_policy("site", PolicyChange("acls", "web", ()))
     after = one.read()["site"].topology
     assert after.acls != before.topology.acls
     assert after.nodes is before.topology.nodes, "so nothing else is compiled again"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.database.clients import Open, acl, connect, fine, lans, rich
+from tests.support.database.clients import Open, acl, connect, lans, rich
 from tests.support.database.intent_server import IntentServer
 from tests.support.waiting import until
 from vswitchctl.errors import ApplyError, Unreachable
@@ -33,8 +33,8 @@ def test_the_saved_topologies_follow_each_change(connect: Open, file: RowFile) -
     writer, host, topology = connect(), connect(only_own=True), rich()
     changes = (
         lambda: writer.write(topology, {}),
-        lambda: writer.write_policy(topology.name, acl("new", 22), fine),
-        lambda: writer.write_policy(topology.name, acl("new", 80, 443), fine),
+        lambda: writer.write_policy(topology.name, acl("new", 22)),
+        lambda: writer.write_policy(topology.name, acl("new", 80, 443)),
         lambda: writer.write(lans("other", "a", description="text"), {}),
         lambda: writer.write(lans("other", "a", "b"), {}),
         lambda: writer.delete(topology.name),
@@ -87,7 +87,7 @@ def test_a_change_writes_only_its_own_rows(connect: Open, file: RowFile) -> None
     writer.save(file)
     with closing(sqlite3.connect(file.path)) as database, database:
         database.execute("DELETE FROM saved")
-    writer.write_policy(topology.name, acl("new", 22), fine)
+    writer.write_policy(topology.name, acl("new", 22))
     writer.save(file)
     assert sorted(table for table, _, _ in file.read()) == ["ACL", "ACL_Rule"]
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.database.clients import Client, document_write
 from tests.support.database.intent_server import IntentServer
 from tests.support.waiting import until
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
@@ -22,6 +23,7 @@ from vswitchctl.intent.full_replica import FullReplica, read_including
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.plan import Planner
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.planning.writer import TopologyWriter
 
@@ -88,7 +90,7 @@ def connect(server: IntentServer) -> Iterator[Open]:
     with contextlib.ExitStack() as stack:
 
         def make(host: str, **keys: Any) -> IntentDatabase:
-            database = IntentDatabase(keys.pop("remote", server.remote), host=host, timeout=SECONDS, **keys)
+            database = Client(keys.pop("remote", server.remote), host=host, timeout=SECONDS, **keys)
             return stack.enter_context(contextlib.closing(database))
 
         yield make
@@ -215,8 +217,8 @@ def test_everything_is_there_while_somebody_asks(connect: Open) -> None:
     with contextlib.closing(whole):
         assert not whole.open
         mine, other = spread("mine", "hv1"), spread("other", "hv2")
-        whole.write(other, {})
-        stored = whole.write(mine, {})
+        whole.commit(document_write(other, {}))
+        stored = whole.commit(document_write(mine, {}))
         assert own.read()["mine"] == stored  # at once: the loop's next pass is about it
         assert set(whole.read()) == {"mine", "other"}
         assert whole.open
@@ -249,19 +251,19 @@ def test_an_outage_does_not_make_another_hosts_topology_look_absent(
     with contextlib.closing(FullReplica(own, connect_briefly)) as site:
         # This loop has no `paused` method, because no request may pause it while waiting for the database.
         loop = SimpleNamespace(host="hv1")
-        planner = Planner(partial(read_including, site), loop, (), site.hosts)
+        planner = Planner(partial(read_including, site), loop, (), site.basis)
         inventory, files = DeclaredService(site, loop), TopologyFiles(site, tmp_path, tmp_path)
         destroy = TopologyWriter(site, inventory, planner, None, None).destroy
         assert inventory.stored("mine").generation == 1
         for request in (inventory.stored, inventory.history, planner.plan_destroy, files.view, destroy):
             with pytest.raises(Unreachable):
                 request("other")
-        assert planner.propose(TopologyDocument(topology=mine)).stored.generation == 1
+        assert planner.propose(DocumentRequest(TopologyDocument(topology=mine))).stored.generation == 1
         with pytest.raises(Unreachable):
-            planner.propose(TopologyDocument(topology=other))
+            planner.propose(DocumentRequest(TopologyDocument(topology=other)))
 
         server.start()
         until(lambda: own.connected, "the host has connected again")
-        assert planner.propose(TopologyDocument(topology=other)).stored.generation == 1
+        assert planner.propose(DocumentRequest(TopologyDocument(topology=other))).stored.generation == 1
         with pytest.raises(NotFound):
             inventory.stored("absent")

@@ -9,12 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.database.clients import Client
 from vswitchctl.errors import Conflict, NotFound, Outdated
-from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.planning.requests import NodeRequest
 
 FILE = Topology.model_validate(
     {
@@ -37,28 +36,28 @@ GUEST = NodeDocument.model_validate(
 
 
 @pytest.fixture
-def hosts(intent_db_socket: Path) -> Iterator[list[IntentDatabase]]:
+def hosts(intent_db_socket: Path) -> Iterator[list[Client]]:
     with ExitStack() as stack:
         yield [
-            stack.enter_context(closing(IntentDatabase(f"unix:{intent_db_socket}", host=host, timeout=60)))
+            stack.enter_context(closing(Client(f"unix:{intent_db_socket}", host=host, timeout=60)))
             for host in ("hv1", "hv2", "hv3")
         ]
 
 
-def add(host: IntentDatabase, name: str, **how: int) -> None:
-    host.write_entities(EntityWrite("site", lambda stored: node_change(stored, name, GUEST)), **how)
+def add(host: Client, name: str, **how: int) -> None:
+    host.submit(NodeRequest("site", name, GUEST), **how)
 
 
-def remove(host: IntentDatabase, name: str) -> None:
-    host.write_entities(EntityWrite("site", lambda stored: node_change(stored, name, None)))
+def remove(host: Client, name: str) -> None:
+    host.submit(NodeRequest("site", name, None))
 
 
-def addresses(host: IntentDatabase, generation: int) -> dict[str, tuple[str, ...]]:
+def addresses(host: Client, generation: int) -> dict[str, tuple[str, ...]]:
     host.wait_until(lambda stored: stored is not None and stored.generation == generation, "site")
     return {end: interface.ip for end, interface in host.read()["site"].topology.endpoints().items()}
 
 
-def test_hosts_that_add_at_once_never_choose_the_same(hosts: list[IntentDatabase]) -> None:
+def test_hosts_that_add_at_once_never_choose_the_same(hosts: list[Client]) -> None:
     hosts[0].write(FILE, {})
     with ThreadPoolExecutor(len(hosts)) as threads:
         list(threads.map(lambda number: add(hosts[number % 3], f"vm{number}"), range(12)))
@@ -85,7 +84,7 @@ def test_hosts_that_add_at_once_never_choose_the_same(hosts: list[IntentDatabase
     assert {end: one.ip[0] for end, one in document.endpoints().items()} == kept
 
 
-def test_a_condition_and_an_unknown_node_are_refused(hosts: list[IntentDatabase]) -> None:
+def test_a_condition_and_an_unknown_node_are_refused(hosts: list[Client]) -> None:
     hosts[0].write(FILE, {})
     add(hosts[0], "vm1", expected_generation=1)
     with pytest.raises(Outdated):

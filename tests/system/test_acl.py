@@ -13,6 +13,7 @@ import yaml
 
 from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack
+from tests.support.database.clients import Client
 from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
@@ -30,7 +31,6 @@ from tests.support.scenarios.acl import (
     zones_of,
 )
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.topology.load import load
 
 pytestmark = pytest.mark.both_datapaths
@@ -276,9 +276,7 @@ def test_what_a_rule_was_hit_by_outlasts_its_last_port_and_the_daemon_but_no_edi
         file.write_text(text)
         document = load(file)
         assert document.topology is not None
-        with contextlib.closing(
-            IntentDatabase(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)
-        ) as database:
+        with contextlib.closing(Client(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)) as database:
             database.write(document.topology, {})
 
     edited = unused.replace("- 80\n", "- 81\n")

@@ -14,6 +14,7 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.database.clients import Client
 from tests.support.samples.dhcp_site import MACS, dhcp_site, routes
 from tests.support.scenarios.dhcp import script
 from tests.support.scenarios.dhcp_network import service_directory
@@ -21,7 +22,6 @@ from tests.support.traffic.dhcp_clients import dhcp4_message
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
 from vswitchctl.drivers.netns import enter
-from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.topology import Topology
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
@@ -169,7 +169,7 @@ def test_a_stored_topology_with_unservable_values_keeps_working(stack: Stack, tm
         assert refusal.status_code == 422 and "DHCP option 150" in refusal.text
         apply(stack, tmp_path, dhcp_site())
         host = stack.get("/hosts")[0]["name"]
-        with closing(IntentDatabase(intent_remote(stack), host=host, timeout=scaled(30))) as database:
+        with closing(Client(intent_remote(stack), host=host, timeout=scaled(30))) as database:
             database.write(Topology.model_validate(document), {})
         until(lambda: offer("web1").get(224) == b"kept", "dnsmasq serves the stored topology")
         warnings = [

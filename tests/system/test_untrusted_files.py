@@ -9,10 +9,10 @@ from pathlib import Path
 from tests.support.control_characters import ESCAPED, HOSTILE, assert_is_text
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from tests.support.database.clients import Client
 from tests.support.samples.costly_files import site, subnets, with_nat
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.topology import Topology
 from vswitchctl.settings import Settings
 
@@ -52,7 +52,7 @@ def test_a_stored_topology_above_a_limit_runs_and_can_be_rolled_back_to(stack: S
     large = with_nat(site(2), forwards=[{"port": "1-65534", "protocol": "udp", "to": ["a0"] * 600}])
     remote = Settings(run_dir=stack.run_dir, state_dir=stack.state_dir).private_intent_remote
     (host,) = stack.json("show", "hosts")
-    with closing(IntentDatabase(remote, host=host["name"], timeout=PATIENCE)) as database:
+    with closing(Client(remote, host=host["name"], timeout=PATIENCE)) as database:
         stored = database.write(Topology.model_validate(large), {})
     stack.kill_daemon()
     stack.cli("up")

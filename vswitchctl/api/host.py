@@ -86,7 +86,7 @@ class Host:
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
-        self.planner = Planner(partial(read_including, store), loop, apps, store.hosts)
+        self.planner = Planner(partial(read_including, store), loop, apps, store.basis)
         self.acl_log = acl_log
         self._doctor, self._loop = doctor, loop
         running = Operations(loop, acl_log.journal)

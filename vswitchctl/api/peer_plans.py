@@ -40,7 +40,7 @@ PeerPlan = list[PlanView] | VswitchctlError
 
 
 @dataclass(frozen=True, slots=True)
-class ChangeRequest:
+class PlanRequest:
     """The options of a plan request, and a function that returns the proposed topology."""
 
     propose: Callable[[], Proposal]
@@ -52,7 +52,7 @@ class PeerPlans:
     """Requests the plans of other hosts. The constructor starts the requests."""
 
     def __init__(
-        self, request: Request, hosts: Collection[str], body: BaseModel | None, change: ChangeRequest | None
+        self, request: Request, hosts: Collection[str], body: BaseModel | None, change: PlanRequest | None
     ) -> None:
         self._request, self._body, self._peers = request, body, peers_of(request)
         self._sources: Mapping[str, str] = {}
@@ -89,7 +89,7 @@ class PeerPlans:
         own_cluster = next((members for members in clusters.values() if local_name in members), ())
         return {*own_cluster, *(host for host in databases if databases[host] == databases[local_name])}
 
-    def _send_change(self, hosts: Collection[str], change: ChangeRequest) -> Mapping[str, Future[Reply]]:
+    def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
         capable_hosts = {
             name
             for name, host in self._peers.registered().items()

@@ -10,7 +10,7 @@ from pydantic import BaseModel
 
 from vswitchctl.api.dependencies import caller_of
 from vswitchctl.api.fan_out import Peers, is_of_one, peers_of
-from vswitchctl.api.peer_plans import ChangeRequest, PeerPlans
+from vswitchctl.api.peer_plans import PeerPlans, PlanRequest
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
 from vswitchctl.model.views.plan import PlanView
@@ -22,7 +22,7 @@ def planned(
     *,
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
-    change: ChangeRequest | None = None,
+    change: PlanRequest | None = None,
 ) -> PlanView:
     """Ask every affected host what a topology update would change, and merge the replies.
 

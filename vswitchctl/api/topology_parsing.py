@@ -25,6 +25,7 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, reuse_unchanged_objects
+from vswitchctl.topology.standalone_nodes import standalone_nodes
 
 YAML_MEDIA_TYPE: Final = "application/yaml"
 """The media type of YAML, as defined in RFC 9512."""
@@ -105,7 +106,12 @@ class FileParser:
             raise InvalidTopology(tuple(source.findings)) from error
         last = self._last
         if last is None or (last[0].text, last[0].name) != (text, name):
-            read = read_again(text, name, None if last is None else last[0])
+            read = read_again(
+                text,
+                name,
+                last and last[0],
+                lambda topology: standalone_nodes(topology, stored(topology.name)),
+            )
             last = ReadFile(name, text, read), TopologyDocument(topology=read.require(), sources=read.sources)
         file, document = last
         topology = _reuse_stored_objects(document.topology, stored)

@@ -68,6 +68,11 @@ class Write:
         """
         return self.condition.expected(self.host, topology)
 
+    def expected_for_entity(self, topology: str) -> int | None:
+        """Return the required topology version. `If-None-Match: *` concerns the entity, not its topology."""
+        expected = self.expected(topology)
+        return None if self.condition.absent and not expected else expected
+
     async def answer(self, start: Callable[[], OperationView]) -> Response:
         """Start a topology change, and return the HTTP reply.
 

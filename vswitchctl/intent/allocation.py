@@ -1,18 +1,26 @@
-"""Allocate VLAN tags, conntrack zones, VNIs and meter numbers, and list the resources of a topology."""
+"""Allocate VLAN tags, conntrack zones, VNIs and meter numbers, and list the resources of a topology.
+
+One function, `_allocate`, hands out all of these numbers. The kinds differ in where a number must be unique:
+
+- A VLAN tag or a meter number is unique in its topology.
+- A VNI is unique in the site.
+- A conntrack zone is unique on its host, or in the site if its user can move between hosts.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.rule_places import allocate_rule_numbers
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.meter import NUMBERS
-from vswitchctl.model.state.intent import Intent, Stored, zone_entity
+from vswitchctl.model.state.intent import Stored, zone_entity
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import (
     VLAN_MAX,
@@ -29,56 +37,6 @@ from vswitchctl.model.topology import (
     split_end,
 )
 
-
-def _allocate_numbers(
-    names: Collection[str],
-    kept: Mapping[str, int],
-    used: Collection[int],
-    free: Iterable[int],
-    spent: Callable[[str], Conflict],
-    declared: Mapping[str, int] = MappingProxyType({}),
-) -> dict[str, int]:
-    """Assign a unique number, such as a VLAN tag or VNI, to each name.
-
-    The result is deterministic. The order of preference is:
-
-    1. The number that the topology file sets (`declared`).
-    2. The number that the name already has (`kept`).
-    3. The first available number in `free`.
-
-    Choices 2 and 3 skip the numbers in `used`. If no number is left, raise the error `spent(name)`.
-    """
-    numbers, taken = dict(declared), {*used, *declared.values()}
-    for name in names:
-        if name not in numbers and name in kept and kept[name] not in taken:
-            numbers[name] = kept[name]
-            taken.add(kept[name])
-    available = (number for number in free if number not in taken)
-    for name in names:
-        if name not in numbers:
-            number = next(available, None)
-            if number is None:
-                raise spent(name)
-            numbers[name] = number
-    return {name: numbers[name] for name in names}
-
-
-def allocate_tags(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
-    """Allocate a VLAN tag for each network, or raise Conflict if all 4094 tags are in use.
-
-    The order of preference is the declared tag, the current tag (`kept`), and the lowest free tag.
-    """
-
-    def spent(name: str) -> Conflict:
-        return Conflict(
-            f"no VLAN tag is left for network '{name}'",
-            "remove a network, because a topology can have at most 4094 networks",
-        )
-
-    declared = {name: net.vlan for name, net in topology.networks.items() if net.vlan is not None}
-    return _allocate_numbers(topology.networks, kept, (), range(VLAN_MIN, VLAN_MAX + 1), spent, declared)
-
-
 EVERYWHERE = "*"
 """This placeholder replaces the host name if a resource is reserved on all hosts."""
 
@@ -86,48 +44,148 @@ ZONES = range(1, 0x10000)
 """Conntrack zones are 16-bit numbers. Zone 0 is excluded because other software uses it."""
 
 
+class NoNumberLeft(Conflict):
+    """Raised if all numbers of one kind are in use or held back."""
+
+
+class _Pool(NamedTuple):
+    """The numbers of one kind, with the message and the remedy for a user that gets none."""
+
+    numbers: range
+    message: str
+    remedy: str
+
+
+_TAGS: Final = _Pool(
+    range(VLAN_MIN, VLAN_MAX + 1),
+    "no VLAN tag is left for network '{}'",
+    "remove a network, because a topology can have at most 4094 networks",
+)
+_VNIS: Final = _Pool(
+    range(VNI_MIN, VNI_MAX + 1),
+    "no VNI is left for network '{}'",
+    "destroy a topology that you no longer use",
+)
+_ZONES: Final = _Pool(
+    ZONES,
+    "no conntrack zone is left for interface '{}'",
+    "use ACLs on at most 65535 interfaces of each host",
+)
+
+
+class _UsedNumbers:
+    """The numbers that are in use on each host. A number for EVERYWHERE is in use on all hosts."""
+
+    def __init__(self, taken: Iterable[tuple[str, int]]) -> None:
+        self._by_host = defaultdict[str, set[int]](set)
+        self._anywhere = set[int]()
+        for host, number in taken:
+            self.add(host, number)
+
+    def add(self, host: str, number: int) -> None:
+        self._by_host[host].add(number)
+        self._anywhere.add(number)
+
+    def is_free(self, host: str, number: int) -> bool:
+        if host == EVERYWHERE:
+            return number not in self._anywhere
+        return number not in self._by_host[host] and number not in self._by_host[EVERYWHERE]
+
+
+def _allocate(
+    pool: _Pool,
+    users: Mapping[str, str],
+    kept: Mapping[str, int],
+    taken: Iterable[tuple[str, int]],
+    held: Collection[int],
+    declared: Mapping[str, int] = MappingProxyType({}),
+) -> dict[str, int]:
+    """Assign a number to each user. `users` maps a user's name to the host on which it needs the number.
+
+    A user gets the first of these numbers:
+
+    1. The number that the topology file sets (`declared`).
+    2. The number that it already has (`kept`), unless another user or another topology (`taken`) has that
+       number on the same host.
+    3. The lowest free number that is not held back (`held`). The numbers in `kept` come last, because the
+       hosts still have the state of their previous users.
+
+    Raises NoNumberLeft.
+    """
+    numbers, used = dict(declared), _UsedNumbers(taken)
+    for name, number in declared.items():
+        used.add(users[name], number)
+    local = [name for name, host in users.items() if host != EVERYWHERE]
+    everywhere = [name for name, host in users.items() if host == EVERYWHERE]
+    # A stored number that collides stays with the user on the one host.
+    for name in chain(local, everywhere):
+        number = kept.get(name, -1)
+        if name not in numbers and number in pool.numbers and used.is_free(users[name], number):
+            numbers[name] = number
+            used.add(users[name], number)
+    former = {number for number in kept.values() if number in pool.numbers}
+
+    def free_numbers(host: str) -> Iterator[int]:
+        candidates = chain((number for number in pool.numbers if number not in former), sorted(former))
+        return (number for number in candidates if number not in held and used.is_free(host, number))
+
+    free = dict[str, Iterator[int]]()
+    for name in (name for name in chain(everywhere, local) if name not in numbers):
+        host = users[name]
+        if host not in free:
+            free[host] = free_numbers(host)
+        numbers[name] = next(free[host], -1)
+        if numbers[name] < 0:
+            raise NoNumberLeft(pool.message.format(name), pool.remedy)
+        used.add(host, numbers[name])
+    return {name: numbers[name] for name in users}
+
+
+def allocate_tags(topology: Topology, kept: Mapping[str, int], held: Collection[int] = ()) -> dict[str, int]:
+    """Allocate a VLAN tag for each network."""
+    declared = {name: net.vlan for name, net in topology.networks.items() if net.vlan is not None}
+    return _allocate(_TAGS, dict.fromkeys(topology.networks, EVERYWHERE), kept, (), held, declared)
+
+
+def allocate_vnis(
+    topology: Topology, kept: Mapping[str, int], taken: Collection[int], held: Collection[int] = ()
+) -> dict[str, int]:
+    """Allocate a VNI for each network of a topology that lists its hosts.
+
+    The VNIs of other topologies (`taken`) are avoided, because topologies may share a datapath.
+    """
+    if not topology.hosts:
+        return {}
+    declared = {name: network.vni for name, network in topology.networks.items() if network.vni is not None}
+    users = dict.fromkeys(topology.networks, EVERYWHERE)
+    return _allocate(_VNIS, users, kept, ((EVERYWHERE, vni) for vni in taken), held, declared)
+
+
 def allocate_zones(
-    topology: Topology, kept: Mapping[str, int], taken: Collection[tuple[str, int]]
+    topology: Topology,
+    kept: Mapping[str, int],
+    taken: Collection[tuple[str, int]],
+    held: Collection[int] = (),
+    home: str = HOME,
 ) -> dict[str, int]:
     """Allocate a conntrack zone for each interface with ACLs and for each router with NAT.
 
-    Keep the current zones (`kept`) if possible. Avoid the zones of other topologies (`taken`), because a host
-    has only one conntrack table. Use newly freed zones last, because they still hold old connections.
-
-    Raise Conflict if all 65535 zones of a host are in use.
+    `taken` has the (host, zone) pairs of other topologies, because a host has only one conntrack table.
+    `home` is the host that runs the topology if the file lists no hosts.
     """
-    users_by_host = defaultdict[str, list[str]](list)
-    for user, host in _zone_users(topology):
-        users_by_host[host].append(user)
-    used = defaultdict[str, set[int]](set)
-    for host, zone in taken:
-        used[host].add(zone)
-    zones = dict[str, int]()
-    if users_by_host[EVERYWHERE]:
-        local_zones = {
-            kept[user]
-            for host in users_by_host
-            if host != EVERYWHERE
-            for user in users_by_host[host]
-            if user in kept
-        }
-        zones |= _allocate_host_zones(users_by_host[EVERYWHERE], kept, local_zones.union(*used.values()))
-    global_zones = used[EVERYWHERE] | set(zones.values())
-    for host in users_by_host.keys() - {EVERYWHERE}:
-        zones |= _allocate_host_zones(users_by_host[host], kept, used[host] | global_zones)
-    routers = (f"routers/{name}" for name in topology.routers)
-    return {user: zones[user] for user in (*topology.endpoints(), *routers) if user in zones}
+    users = {user: host or home for user, host in zone_users(topology)}
+    return _allocate(_ZONES, users, kept, taken, held)
 
 
-def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
+def zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
     The host is EVERYWHERE for NAT routers and migratable VMs, which need the same zone on all hosts.
     """
     places = placement(topology)
-    for end, interface in topology.endpoints().items():
-        node = split_end(end)[0]
+    for end, interface in index_nodes(topology).interfaces.items():
         if interface.acls:
+            node = split_end(end)[0]
             can_migrate = topology.hosts and may_move(topology.nodes[node])
             yield end, EVERYWHERE if can_migrate else places.get(node, HOME)
     for name, router in topology.routers.items():
@@ -135,54 +193,16 @@ def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
             yield f"routers/{name}", EVERYWHERE
 
 
-def _allocate_host_zones(
-    ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]
+def allocate_meters(
+    topology: Topology, kept: Mapping[str, int], held: Collection[int] = ()
 ) -> dict[str, int]:
-    """Allocate conntrack zones for the interfaces of one host."""
-
-    def spent(end: str) -> Conflict:
-        return Conflict(
-            f"no conntrack zone is left for interface '{end}'",
-            "use ACLs on at most 65535 interfaces of each host",
-        )
-
-    freed = {zone for zone in kept.values() if zone in ZONES}
-    free = chain((zone for zone in ZONES if zone not in freed), sorted(freed))
-    return _allocate_numbers(
-        ends, {end: zone for end, zone in kept.items() if zone in ZONES}, used, free, spent
+    """Allocate a meter number for each interface and uplink that has rate limits."""
+    pool = _Pool(
+        NUMBERS,
+        "no meter is left for the rate limits of endpoint '{}'",
+        f"set rate limits on at most {len(NUMBERS)} interfaces and uplinks of each topology",
     )
-
-
-def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection[int]) -> dict[str, int]:
-    """Allocate a VNI for each network of a multi-host topology, or raise Conflict if none is free.
-
-    Declared and current VNIs are preferred. The VNIs of other topologies (`taken`) are avoided, because
-    topologies may share a datapath.
-    """
-    if not topology.hosts:
-        return {}
-
-    def spent(name: str) -> Conflict:
-        return Conflict(f"no VNI is left for network '{name}'", "destroy a topology that you no longer use")
-
-    declared = {name: network.vni for name, network in topology.networks.items() if network.vni is not None}
-    return _allocate_numbers(topology.networks, kept, taken, range(VNI_MIN, VNI_MAX + 1), spent, declared)
-
-
-def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
-    """Allocate a meter number for each interface and uplink that has rate limits.
-
-    Existing meters keep their numbers, and new meters get the lowest free numbers. Raise Conflict if no
-    number is free.
-    """
-
-    def spent(end: str) -> Conflict:
-        return Conflict(
-            f"no meter is left for the rate limits of endpoint '{end}'",
-            f"set rate limits on at most {len(NUMBERS)} interfaces and uplinks of each topology",
-        )
-
-    return _allocate_numbers(topology.limited(), kept, (), NUMBERS, spent)
+    return _allocate(pool, dict.fromkeys(topology.limited(), EVERYWHERE), kept, (), held)
 
 
 def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple[int, ...]]:
@@ -201,20 +221,6 @@ class ResourceClaim(NamedTuple):
     host: str
     what: str
     entity: str
-
-
-def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """Return the (host, conntrack zone) pairs of all topologies except the topology named `but`.
-
-    In the result, the constant HOME replaces the host name `home`.
-    """
-    zones = set()
-    for stored in intent.values():
-        if stored.topology.name != but:
-            for end, place in _zone_users(stored.topology):
-                host = place or stored.home
-                zones.add((HOME if host == home else host, stored.zones.get(end, 0)))
-    return zones
 
 
 def claims(
@@ -240,7 +246,7 @@ def claims(
             # Reserve a remote bridge's name on the host that controls it, to prevent name clashes there.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
-    for end, place in _zone_users(topology) if zones else ():
+    for end, place in zone_users(topology) if zones else ():
         if zones and end in zones:
             yield ResourceClaim(place, f"zone:{zones[end]}", zone_entity(end))
     for network, vni in (vnis or {}).items():

@@ -12,15 +12,15 @@ from datetime import UTC, datetime
 from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.history import MAX_GENERATIONS
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import CONFIRMATION
+from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import Unconfirmed
 
 
-class ConfirmCommand(IntentCommand):
+class ConfirmCommand(UserWrite):
     """A database command that confirms a topology change, which cancels its automatic rollback.
 
     The command returns the confirmed change, or raises NotFound if no change is pending.
@@ -30,14 +30,12 @@ class ConfirmCommand(IntentCommand):
         self._replica = replica
         self._name = name
 
-    def run_idl(self, txn: Any) -> None:
+    def build(self, tables: Any) -> Outcome:
         part = self._replica.part(self._name)
         generation = part.columns["generation"] if part is not None else 0
-        waiting = unconfirmed_at(self._replica.tables, self._name, generation)
+        waiting = unconfirmed_at(tables, self._name, generation)
         require_unconfirmed(waiting, self._name)
-        self.result = waiting
-        for operation in end_confirmation_operations(waiting, self._name):
-            txn.add_op(operation)
+        return Outcome(end_confirmation_operations(waiting, self._name), waiting)
 
 
 def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:

@@ -10,7 +10,6 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
-from uuid import UUID
 
 from ovs.db import idl
 from ovsdbapp.backend.ovs_idl import idlutils
@@ -160,7 +159,9 @@ class IntentIdl(ReplicaIdl):
     def _choose_probe_interval(self) -> int:
         """Return the inactivity probe interval in milliseconds, or 0 if the connection needs no probes."""
         if self._session.get_num_of_remotes() == 1:
-            return 0 if self.remote.startswith(UNIX) else LONG_PROBE_INTERVAL_MS
+            # While a standalone server hangs, nobody can write. A member's copy becomes outdated instead.
+            is_standalone = self.remote.startswith(UNIX) and not self._cluster
+            return 0 if is_standalone else LONG_PROBE_INTERVAL_MS
         return LONG_PROBE_INTERVAL_MS if self.is_downloading else PROBE_INTERVAL_MS
 
     @property
@@ -391,15 +392,11 @@ class IntentConnection(Client):
 class IntentCommand:
     """The base class for commands that change the topology database in one transaction.
 
-    - `entities` counts the objects to write or delete. A larger count extends the timeout.
-    - `row` is the UUID of the Topology row that the command wrote.
-    - `revision` is the revision number of that row, or 0 if the command wrote no topology.
+    `entities` counts the objects to write or delete. A larger count extends the timeout.
     """
 
     entities: int = 0
     result: Any = None
-    row: UUID | None = None
-    revision: int = 0
 
     def run_idl(self, txn: Any) -> None:
         """Add the command's changes to `txn`. This method runs again if another client commits first."""

@@ -9,6 +9,7 @@ from vswitchctl.intent.report_store import ReportStore
 from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
 from vswitchctl.intent.topology_store import TopologyStore
 from vswitchctl.intent.tunnel_keys import TunnelKeyStore
+from vswitchctl.intent.write_log import write_once
 from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
@@ -40,8 +41,8 @@ class IntentDatabase(TopologyStore, TunnelKeyStore, MigrationGrantStore, ReportS
 
         Raises Conflict if the token's name is in use. Also raises Unreachable and ApplyError.
         """
-        self._connection.execute(AddTokenCommand(token))
+        write_once(self._connection, AddTokenCommand(token))
 
     def remove_token(self, token_id: str) -> None:
         """Delete an API token. Raises NotFound, Unreachable and ApplyError."""
-        self._connection.execute(RemoveTokenCommand(token_id))
+        write_once(self._connection, RemoveTokenCommand(token_id))

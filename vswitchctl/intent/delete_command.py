@@ -10,7 +10,7 @@ from vswitchctl.intent.confirmations import (
     require_unconfirmed,
     unconfirmed_at,
 )
-from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.freed_numbers import freed_operations, travelling_numbers
 from vswitchctl.intent.history import (
     MAX_DESTROYED_HISTORIES,
     Form,
@@ -29,11 +29,12 @@ from vswitchctl.intent.row_diff import revision_guard
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
 from vswitchctl.intent.write_command import unconfirmed_prefix, unknown_topology
+from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.views.api_requests import ACTING
 
 
-class DeleteTopologyCommand(IntentCommand):
+class DeleteTopologyCommand(UserWrite):
     """A database command that deletes a topology and returns its last version number.
 
     Deleting the Topology row is enough, because ovsdb-server garbage-collects the child rows. The topology's
@@ -61,39 +62,33 @@ class DeleteTopologyCommand(IntentCommand):
         self.entities = count
         self._expected = expected_generation
         self._unconfirmed = unconfirmed
-        self._tried = False
 
-    def run_idl(self, txn: Any) -> None:
-        part, stored, past = (
-            self._replica.part(self._name),
-            self._replica.stored(self._name),
-            self._replica.past(self._name),
-        )
-        if part is None and self._tried:
-            return  # An earlier attempt deleted the topology, but the database's reply was lost.
+    def build(self, tables: Any) -> Outcome:
+        name = self._name
+        part, stored, past = self._replica.part(name), self._replica.stored(name), self._replica.past(name)
         if part is None:
-            raise unknown_topology(self._name)
+            raise unknown_topology(name)
         generation = part.columns["generation"]
-        refuse_outdated(self._name, self._expected, generation)
-        waiting = unconfirmed_at(self._replica.tables, self._name, generation)
+        refuse_outdated(name, self._expected, generation)
+        waiting = unconfirmed_at(tables, name, generation)
         if self._unconfirmed:
-            require_unconfirmed(waiting, self._name)
-        self._tried = True
-        self.result = generation
-        for operation in end_confirmation_operations(waiting, self._name):
-            txn.add_op(operation)
-        where = [["_uuid", "==", ["uuid", str(part.row)]]]
-        txn.add_op(revision_guard(part))
-        txn.add_op({"op": "delete", "table": TOPOLOGY.name, "where": where})
-        txn.add_op({"op": "delete", "table": APPLIED, "where": [["topology", "==", self._name]]})
-        cluster_rows = [["topology", "==", self._name], ["host", "==", CLUSTER]]
-        for table in (MOVE, MEMBER):
-            txn.add_op({"op": "delete", "table": table, "where": cluster_rows})
-        reports = self._replica.tables[APPLIED].rows.values()
-        hosts = {row.host for row in reports if row.topology == self._name}
-        hosts |= stored.hosts if stored is not None else set()
-        for operation in await_removal(self._replica, self._name, hosts - {self._host}, generation):
-            txn.add_op(operation)
+            require_unconfirmed(waiting, name)
+        of_topology = ["topology", "==", name]
+        operations = [
+            *end_confirmation_operations(waiting, name),
+            revision_guard(part),
+            {"op": "delete", "table": TOPOLOGY.name, "where": [["_uuid", "==", ["uuid", str(part.row)]]]},
+            {"op": "delete", "table": APPLIED, "where": [of_topology]},
+            {"op": "delete", "table": MOVE, "where": [of_topology, ["host", "==", CLUSTER]]},
+            {"op": "delete", "table": MEMBER, "where": [of_topology, ["host", "==", CLUSTER]]},
+        ]
+        hosts = {row.host for row in tables[APPLIED].rows.values() if row.topology == name} - {self._host}
+        if stored is not None:
+            freed = travelling_numbers(stored)
+            operations += freed_operations(tables, stored, freed, next_generation(generation, past))
+            # This host follows its own removal without a report, but the freed numbers wait for all hosts.
+            hosts |= stored.hosts if freed else stored.hosts - {self._host}
+        operations += await_removal(self._replica, name, hosts, generation)
         form = form_of(stored.topology, stored.sources) if stored is not None else Form()
         step = Step(
             self._name,
@@ -105,8 +100,6 @@ class DeleteTopologyCommand(IntentCommand):
             self._by,
             create_patch(Form(), form),
         )
-        for operation in (
-            *add_generation_operations(step, past),
-            *prune_history_operations(self._replica.tables, MAX_DESTROYED_HISTORIES - 1),
-        ):
-            txn.add_op(operation)
+        operations += add_generation_operations(step, past)
+        operations += prune_history_operations(tables, MAX_DESTROYED_HISTORIES - 1)
+        return Outcome(operations, generation)

@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.allocation import claims
+from vswitchctl.intent.allocation import EVERYWHERE, claims
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.tables import CLAIMS
-from vswitchctl.model.document.placement import HOME, UDP_PORTS
+from vswitchctl.model.document.placement import UDP_PORTS
 from vswitchctl.model.topology import Topology
 
 
-class Claims(dict[tuple[str, str], Part]):
-    """Maps (host, resource name) to the database row with which a topology reserves that resource."""
+class Claims(dict[tuple[str, str], Mapping[str, str]]):
+    """Maps (host, resource name) to the columns of the row with which a topology reserves that resource."""
 
     @classmethod
     def of(cls, topologies: Iterable[Part]) -> Claims:
-        rows = (row for topology in topologies for row in topology.parts[CLAIMS].values())
-        return cls(((row.columns["host"], row.columns["device"]), row) for row in rows)
+        rows = (row.columns for topology in topologies for row in topology.parts[CLAIMS].values())
+        return cls(((row["host"], row["device"]), row) for row in rows)
 
-    def zones(self, home: str) -> set[tuple[str, int]]:
-        """Return the reserved conntrack zones as (host, zone) pairs.
-
-        The host named `home`, which is the topology's default host, is returned as the placeholder HOME.
-        """
-        return {(HOME if host == home else host, zone) for host, zone in self._of("zone")}
+    def zones(self) -> set[tuple[str, int]]:
+        """Return the reserved conntrack zones as (host, zone) pairs."""
+        return set(self._of("zone"))
 
     def vnis(self) -> set[int]:
         return {vni for _, vni in self._of("vni")}
@@ -42,6 +39,13 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
 
     The resource may be in use in the same topology or in a different topology.
     """
+    for name, network in topology.networks.items() if topology.hosts else ():
+        if owner := others.get((EVERYWHERE, f"vni:{network.vni}")):
+            raise Conflict(
+                f"network '{name}' cannot have the VNI {network.vni}, because topology '{owner['topology']}' "
+                f"uses that VNI for its object {owner['entity']}",
+                "choose another VNI, or remove the key 'vni' to get a free one",
+            )
     own_claims: dict[tuple[str, str], str] = {}
     for place, resource, entity in claims(topology):
         host = place or home
@@ -58,15 +62,15 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
         if other_claim is not None:
             raise Conflict(
                 (
-                    f"topology '{other_claim.columns['topology']}' already "
+                    f"topology '{other_claim['topology']}' already "
                     f"uses {_describe_resource(resource)} on host "
-                    f"'{host}' for its object {other_claim.columns['entity']}. Topology '{topology.name}' "
+                    f"'{host}' for its object {other_claim['entity']}. Topology '{topology.name}' "
                     f"cannot use the same resource for its object {entity}"
                 ),
                 ", or ".join(
                     (
                         _conflict_remedy(resource, entity),
-                        f"destroy topology '{other_claim.columns['topology']}' first",
+                        f"destroy topology '{other_claim['topology']}' first",
                     )
                 ),
             )

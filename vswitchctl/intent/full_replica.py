@@ -15,6 +15,7 @@ from typing import Any
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.write_command import TopologyWrite
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
@@ -32,11 +33,8 @@ The server sends the change to all hosts, so this replica may get it long after 
 command line waits 60 seconds for the reply to a write.
 """
 
-READ_METHODS = frozenset({"read", "migrations", "all_reports"})
+READ_METHODS = frozenset({"read", "basis", "migrations", "all_reports"})
 """The names of the methods that return only this host's data if the full database is unavailable."""
-
-WRITE_METHODS = frozenset({"write", "write_entities"})
-"""The methods that write a topology, and then wait until the local replica has the change."""
 
 
 class FullReplica:
@@ -76,13 +74,14 @@ class FullReplica:
 
         def call(*given: object, **named: object) -> Any:
             with replica() as database:
-                result = getattr(database, name)(*given, **named)
-            return self._seen(result) if name in WRITE_METHODS else result
+                return getattr(database, name)(*given, **named)
 
         return call
 
-    def _seen(self, stored: Stored) -> Stored:
-        """Wait until a topology write has reached the local replica, from which this host is configured."""
+    def commit(self, request: TopologyWrite) -> Stored:
+        """Store a change, and wait until it reaches the local replica, from which this host is configured."""
+        with self._use_full_replica() as database:
+            stored = database.commit(request)
         if stored.concerns(self._own.host):
             self._own.wait_until(
                 lambda replicated: replicated is not None and replicated.generation >= stored.generation,

@@ -16,11 +16,13 @@ from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns, read_references
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.intent.basis_reader import BasisReader
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.history_rows import StoredHistory, read_history
 from vswitchctl.intent.member_claims import Claims, TakeoverClock, nic_identities
 from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_members
+from vswitchctl.intent.prepared import Basis
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
 from vswitchctl.intent.runtime_state import RuntimeState
@@ -74,6 +76,7 @@ class Replica:
         self.handed: LocalHandovers | None = None
         self._expected: Part | None = None
         self._complete = dict[UUID, int]()
+        self._read_basis = BasisReader(idl, host)
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
         """After a write, record whether all database columns of a topology have been filled in.
@@ -208,11 +211,11 @@ class Replica:
         except InvalidTopology:
             return None
 
-    def others(self, name: str) -> list[Part]:
-        """Return the rows of all topologies except the named topology."""
-        return [
-            entry.part for entry in self._refresh_entries().values() if entry.part.columns["name"] != name
-        ]
+    def basis(self, name: str) -> Basis:
+        """Return the data on which a change of the named topology depends."""
+        parts = {entry.part.columns["name"]: entry.part for entry in self._refresh_entries().values()}
+        rows = parts.pop(name, None)
+        return self._read_basis(name, self.stored(name), rows, parts.values())
 
     def applied(self, host: str) -> dict[str, Any]:
         """Return a host's status reports from table Applied, by topology name."""

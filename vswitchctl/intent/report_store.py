@@ -20,6 +20,7 @@ from vswitchctl.intent.status_commands import (
     ReportRemovalCommand,
 )
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
+from vswitchctl.intent.write_log import write_once
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.state.hosts import Report, StoredHost
 from vswitchctl.model.state.members import JoiningNic, Member
@@ -276,4 +277,4 @@ class ReportStore(IntentClient):
         A host that is still running writes its reports again. Raises Conflict if a topology still uses the
         host. Also raises NotFound, Unreachable and ApplyError.
         """
-        self._connection.execute(ForgetHostCommand(self._replica, name))
+        write_once(self._connection, ForgetHostCommand(self._replica, name))

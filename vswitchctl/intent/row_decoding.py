@@ -25,7 +25,7 @@ from vswitchctl.intent.tables import (
 from vswitchctl.memo import same
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import EndpointNode, Node
+from vswitchctl.model.topology import EndpointNode, Node, Topology
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
 
@@ -42,6 +42,20 @@ def to_stored(root: Part) -> Stored:
         root.work_out("vnis", _vnis, root.parts[NETWORKS]),
         root.columns["home"],
         places=root.work_out("places", _rule_numbers_by_acl, root.parts[ACLS]),
+    )
+
+
+def numbers_only(root: Part) -> Stored:
+    """Return an empty topology with the numbers in these rows, so that a repair of the rows keeps them."""
+    networks = root.parts[NETWORKS]
+    return Stored(
+        Topology(name=root.columns["name"]),
+        0,
+        _tags(networks),
+        zones=zones_of(root),
+        meters=meters_of(root),
+        vnis=_vnis(networks),
+        home=root.columns["home"],
     )
 
 

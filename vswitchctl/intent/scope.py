@@ -21,6 +21,7 @@ from vswitchctl.intent.tables import (
     CLUSTER_RECORD,
     DEPARTURE,
     FAILED_TUNNEL,
+    FREED_NUMBERS,
     GENERATION,
     HISTORY,
     MEMBER,
@@ -88,7 +89,7 @@ def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, C
         ARRIVAL: [*relevant_reports, ["running", "==", True]],
         MEMBER: relevant_reports,
         **dict.fromkeys(SCOPED_TABLES, scoped),
-        **dict.fromkeys((CLAIM.name, HISTORY, GENERATION, ROLES, PERMISSIONS), NO_ROWS),
+        **dict.fromkeys((CLAIM.name, FREED_NUMBERS, HISTORY, GENERATION, ROLES, PERMISSIONS), NO_ROWS),
     }
 
 

@@ -15,6 +15,7 @@ from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_diff import Operation, set_columns
 from vswitchctl.intent.tables import APPLIED, HOST, HOST_REPORT_TABLES, Value
+from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.views.common import Status
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -105,7 +106,7 @@ class RegisterCommand(IntentCommand):
         set_columns(txn.insert(txn.idl.tables[HOST]), self._columns)
 
 
-class ForgetHostCommand(IntentCommand):
+class ForgetHostCommand(UserWrite):
     """Deletes the registration and all reports of a host.
 
     Raises NotFound if the host is unknown, and Conflict if a topology still uses the host.
@@ -114,23 +115,25 @@ class ForgetHostCommand(IntentCommand):
     def __init__(self, replica: Replica, host: str) -> None:
         self._replica = replica
         self._host = host
-        self._tried = False
 
-    def run_idl(self, txn: Any) -> None:
+    def build(self, tables: Any) -> Outcome:
         registered = {row.name for row in self._replica.hosts()}
-        if self._host not in registered and not self._tried:
+        if self._host not in registered:
             raise NotFound(
                 f"unknown host '{self._host}'", suggest_name(self._host, registered, "the hosts are")
             )
-        self._tried = True
         topologies = [name for name, stored in self._replica.intent().items() if self._host in stored.hosts]
         if topologies:
             raise Conflict(
                 f"host '{self._host}' is still used by these topologies: {', '.join(topologies)}",
                 "remove the host from each topology and apply the change, or destroy the topologies",
             )
-        for table, column in HOST_REPORT_TABLES.items():
-            txn.add_op({"op": "delete", "table": table, "where": [[column, "==", self._host]]})
+        return Outcome(
+            [
+                {"op": "delete", "table": table, "where": [[column, "==", self._host]]}
+                for table, column in HOST_REPORT_TABLES.items()
+            ]
+        )
 
 
 class OwnRowsCommand(IntentCommand):

@@ -509,8 +509,12 @@ HISTORY = "History"
 GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
 """Table Confirmation lists the topology changes that are rolled back unless the user confirms them."""
+WRITE_LOG = "Write_Log"
+"""The table that numbers the latest writes of users. See `write_log.py`."""
+FREED_NUMBERS = "Freed_Numbers"
+"""The table of the numbers that a lagging host may still use. See `freed_numbers.py`."""
 NON_INTENT_TABLES = STATUS_TABLES | {
     *(HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL),
-    *(TUNNEL_KEY, MIGRATION_GRANT, CLUSTER_RECORD),
+    *(TUNNEL_KEY, MIGRATION_GRANT, CLUSTER_RECORD, WRITE_LOG, FREED_NUMBERS),
 }
 """The tables that can change without affecting the configuration of any topology."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 
 from pydantic import ValidationError
 
@@ -12,8 +13,10 @@ from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.delete_command import DeleteTopologyCommand
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, document_of, form_of
 from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY, StoredHistory, read_histories
+from vswitchctl.intent.prepared import Basis
 from vswitchctl.intent.text_rows import EncryptedText, select_text
-from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
+from vswitchctl.intent.write_command import TopologyWrite, WriteCommand, Written
+from vswitchctl.intent.write_log import write_once
 from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Topology
@@ -73,60 +76,30 @@ class TopologyStore(IntentClient):
             ):
                 raise connection.unreachable("The requested change is already stored", timeout)
 
-    def write(
-        self,
-        topology: Topology,
-        sources: Mapping[str, str],
-        *,
-        expected_generation: int | None = None,
-        rolled_back_to: int | None = None,
-        confirm: int | None = None,
-        unconfirmed: bool = False,
-        exact: bool = False,
-        text: EncryptedText | None = None,
-    ) -> Stored:
-        """Create or replace a topology in one database transaction.
+    def basis(self, name: str) -> Basis:
+        """Return the data that a write of the named topology would prepare its change with.
 
-        The topology's version number (generation) increases by 1 if its content changes. Changes to line
-        numbers or to the order of names are stored without a new generation.
-
-        - `sources` maps object paths such as 'networks/red' to 'file:line'.
-        - `expected_generation` is the generation to replace, or 0 if the topology must be new.
-        - `rolled_back_to` is the generation that a rollback restores. The history records this number.
-        - `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
-        - `exact` deletes individually added nodes that `topology` lacks. By default, they are kept.
-        - `unconfirmed` marks an automatic rollback, which raises NotFound if the change has been confirmed.
-        - `text` is the file from which `topology` was parsed. A rollback uses the text of its generation.
-
-        Raises Outdated if the stored generation is not the expected generation. Raises Conflict if another
-        topology uses a device, or if the stored generation awaits confirmation. Raises InvalidTopology if a
-        string cannot be stored. Also raises Unreachable and ApplyError.
+        Raises Unreachable and InvalidTopology.
         """
-        if rolled_back_to is not None:
-            text = self.text(topology.name, rolled_back_to)
-        command = WriteCommand(
-            self._replica,
-            self.host,
-            DocumentWrite(topology, sources, exact, text),
-            expected_generation,
-            rolled_back_to=rolled_back_to,
-            confirm=confirm,
-            unconfirmed=unconfirmed,
-        )
-        return self._write(command)
+        with self._reading(or_restored=True):
+            return self._replica.basis(name)
 
-    def write_entities(self, request: EntityWrite, *, expected_generation: int | None = None) -> Stored:
-        """Change individual objects of a stored topology, such as nodes or ACLs, in one transaction.
+    def commit(self, request: TopologyWrite) -> Stored:
+        """Prepare a change of a topology, and store it in one transaction.
 
-        Raises NotFound if the topology or an object to delete does not exist. Can also raise the same errors
-        as `write`, and any error from the request's callbacks.
+        The generation increases by 1 if the topology's content changes. Changes to line numbers or to the
+        order of names are stored without a new generation.
+
+        Raises the errors of `request.prepare` and of `write_once`. Raises Outdated if the stored generation
+        is not the expected generation, Conflict if it awaits confirmation, and InvalidTopology if a string
+        cannot be stored.
         """
-        return self._write(WriteCommand(self._replica, self.host, request, expected_generation))
-
-    def _write(self, command: WriteCommand) -> Stored:
-        stored: Stored = self._connection.execute(command)
-        self._replica.wrote(command.row, command.revision, whole=command.is_document)
-        return stored
+        if request.rolled_back_to is not None:
+            request = replace(request, text=self.text(request.name, request.rolled_back_to))
+        command = WriteCommand(self._replica, self.host, request)
+        written: Written = write_once(self._connection, command)
+        self._replica.wrote(written.row, written.revision, whole=command.is_document)
+        return written.stored
 
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
         """Delete a topology from the database, but keep its change history.
@@ -142,7 +115,7 @@ class TopologyStore(IntentClient):
         command = DeleteTopologyCommand(
             self._replica, self.host, name, count, expected_generation, unconfirmed
         )
-        self._connection.execute(command)
+        write_once(self._connection, command)
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
         """Return the topology changes that are waiting for the user's confirmation. Raises Unreachable."""
@@ -155,7 +128,7 @@ class TopologyStore(IntentClient):
         Raises NotFound if no confirmation is pending. Also raises Unreachable.
         """
         command = ConfirmCommand(self._replica, topology)
-        waiting: Unconfirmed = self._connection.execute(command)
+        waiting: Unconfirmed = write_once(self._connection, command)
         return waiting
 
     def history(self, name: str) -> tuple[Generation, ...]:

@@ -5,20 +5,16 @@ Each setting declares the minimum release that it requires. See `model/document/
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from vswitchctl.errors import Conflict
-from vswitchctl.memo import Latest
 from vswitchctl.model.document.releases import Release, parse_version
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.planning.feature_hooks import ReadHosts
+from vswitchctl.topology.change_set import ChangeSet
 from vswitchctl.topology.similar_names import list_some
-
-ReadHosts = Callable[[], Mapping[str, StoredHost]]
-
-_required_by_topology = Latest(required_releases)
 
 
 def hosts_before(
@@ -33,22 +29,20 @@ def hosts_before(
 
 
 def refuse_new_keys(
-    topology: Topology, home: str, read_hosts: ReadHosts, before: Topology | None = None
+    topology: Topology,
+    home: str,
+    read_hosts: ReadHosts,
+    before: Topology | None = None,
+    change: ChangeSet | None = None,
 ) -> None:
-    """Raise Conflict if a host's vswitchctl release is too old for a setting in the topology.
+    """Raise Conflict if a host's vswitchctl release is too old for a key of the topology.
 
-    If the topology lists no hosts, only its default host (`home`) is checked.
+    If the topology lists no hosts, only its default host (`home`) is checked. With `change`, only the keys
+    that it writes are checked, unless it adds a host, which must understand the whole topology.
     """
-    if releases := _required_by_topology(topology):
+    written = topology if change is None or change.written("hosts") else change.applied_alone(topology.name)
+    if releases := required_releases(written):
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)
-
-
-def refuse_new_entity_keys(
-    entity: object, read_stored: Callable[[], Stored | None], read_hosts: ReadHosts
-) -> None:
-    """Raise Conflict if an ACL, group or node uses a key that a host's release does not support."""
-    if (releases := required_releases(entity)) and (stored := read_stored()):
-        _require_releases(releases, stored.topology.hosts or (stored.home,), read_hosts(), stored.declared)
 
 
 def _require_releases(

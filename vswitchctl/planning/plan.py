@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
@@ -13,24 +13,27 @@ from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.feature import load_hooks
+from vswitchctl.intent.prepared import Basis, Prepared
 from vswitchctl.memo import Latest, same
-from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import ObservedDomains
-from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
-from vswitchctl.model.topology import EndpointNode, Topology, split_end
+from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import PlanView
-from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.planning.host_changes import build_host_plan
-from vswitchctl.planning.proposal import Proposal, ProposedChange, apply_proposed_change
-from vswitchctl.planning.proposer import Proposer, with_members_and_moves
+from vswitchctl.planning.prepare import prepare
+from vswitchctl.planning.proposal import (
+    Proposal,
+    ProposedChange,
+    apply_proposed_change,
+    with_members_and_moves,
+)
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
@@ -45,6 +48,7 @@ from vswitchctl.planning.refuse_uplinks import (
     unreachable_address_warnings,
 )
 from vswitchctl.planning.remote import RemotePlanner
+from vswitchctl.planning.requests import ChangeRequest
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import (
     disconnected_vm_warnings,
@@ -55,7 +59,7 @@ from vswitchctl.reconcile.flow_dry_run import check_flows_supported
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.layout_and_policy import LayoutSplitter
-from vswitchctl.topology.single_node import build_node_change, reduce_to_endpoints
+from vswitchctl.topology.single_node import reduce_to_endpoints
 from vswitchctl.topology.validate import all_checks
 
 P = ParamSpec("P")
@@ -96,6 +100,10 @@ def _renumbered(proposal: Proposal) -> Stored:
     return with_members_and_moves(proposal.declared, replace(stored, members=members))
 
 
+def _prepared_from(request: ChangeRequest, basis: Basis) -> tuple[object, ...]:
+    return *vars(request).values(), *vars(basis).values()
+
+
 class Planner:
     """Checks proposed topologies and computes their plans.
 
@@ -108,10 +116,10 @@ class Planner:
         read_including: Callable[[str], Intent],
         loop: LoopHandle,
         apps: Sequence[App],
-        hosts: Callable[[], Mapping[str, StoredHost]],
+        read_basis: Callable[[str], Basis],
     ) -> None:
         self._read_including = read_including
-        self._hosts = hosts
+        self._read_basis = read_basis
         self._loop = loop
         self._apps = apps
         self._features = tuple(load_hooks(PlanHooks).values())
@@ -120,65 +128,46 @@ class Planner:
         self._remote = RemotePlanner(loop, apps)
         self._current_splitter, self._declared_splitter = LayoutSplitter(), LayoutSplitter()
         self._accepted: tuple[object, ...] = ()
-        self._propose = Proposer(loop.host, hosts)
+        self.prepare: Callable[[ChangeRequest, Basis], Prepared] = Latest(prepare, _prepared_from)
+        """Calls `prepare`. A write reuses the result of its plan if the database has not changed since."""
+        self._candidates = Latest(with_members_and_moves)
         self._local_parts = Latest(local_part)
 
-    def check(self, document: TopologyDocument) -> None:
-        """Raise InvalidTopology if the document is invalid, or Conflict if this host cannot implement it."""
-        intent = self._read_including(document.topology.name)
-        proposal = self._propose(document, intent)
+    def check(self, request: ChangeRequest) -> None:
+        """Raise the errors of `prepare`, or Conflict if this host cannot implement the change."""
+        intent = self._read_including(request.name)
+        proposal = self._propose(request, intent)
         with self._loop.paused():
             self._desired(proposal.candidate, self._written_part(proposal), intent, self._read_host())
         self._remote.plan(proposal.candidate, intent, flows=False)
 
-    def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
-        """Raise Conflict if this host cannot accept a new or changed node.
-
-        For example, the node may need a device that is in use, or a VM's NIC may lose a protection that its
-        libvirt XML configures.
-        """
-        intent = self._read_including(topology)
-        stored = find(intent, topology)
-        change = build_node_change(stored.declared, name, document)
-        links = change.written("links")
-        names = {name, *(split_end(end)[0] for link in links for end in link.ends)}
-        all_nodes = {**stored.declared.nodes, **change.entities["nodes"]}
-        nodes = {node_name: node for node_name, node in all_nodes.items() if node_name in names}
-        reduced = stored.declared.model_copy(update={"nodes": nodes, "links": links})
-        candidate = replace(stored, topology=reduced, document=None, members=())
-        with self._loop.paused():
-            ovs, netlink, facts = self._read_host()
-        refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
-        here = self._local_part(reduced, stored)
-        refuse_lost_protection(here, stored.declared, facts.vms)
-        refuse_bypassed(here, facts.vms)
-        refuse_duplicate_nics(here, intent, facts.vms)
-
-    def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
-        """Return the changes that applying `document` would cause now.
+    def plan(self, request: ChangeRequest, *, flows: bool = False, impact: bool = False) -> PlanView:
+        """Return the changes that a request would cause now.
 
         If `flows` is true, the plan lists every changed flow. If `impact` is true, the plan also describes
         the effects on traffic and on the switch.
         """
-        intent = self._read_including(document.topology.name)
-        proposal = self._propose(document, intent)
+        intent = self._read_including(request.name)
+        proposal = self._propose(request, intent)
         stored, candidate, renumbered = proposal.stored, proposal.candidate, _renumbered(proposal)
         view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
         return view.model_copy(
             update={
-                "warnings": (*validation_warnings(candidate.topology), *view.warnings),
+                "warnings": (*validation_warnings(candidate.topology), *proposal.warnings, *view.warnings),
                 "addresses": changed_addresses(candidate.declared, stored.declared if stored else None),
                 "kept": proposal.kept,
                 "declared": declared_plan(stored, renumbered, impact=impact),
             }
         )
 
-    def propose(self, document: TopologyDocument) -> Proposal:
-        """Validate a topology document, and allocate its addresses and IDs, such as conntrack zones.
+    def propose(self, request: ChangeRequest) -> Proposal:
+        """Return the topology that a request would store now. Raises the errors of `prepare`."""
+        return self._propose(request, self._read_including(request.name))
 
-        Raises InvalidTopology or Conflict.
-        """
-        return self._propose(document, self._read_including(document.topology.name))
+    def _propose(self, request: ChangeRequest, intent: Intent) -> Proposal:
+        prepared, stored = self.prepare(request, self._read_basis(request.name)), intent.get(request.name)
+        candidate = self._candidates(prepared.after, stored)
+        return Proposal(stored, prepared.after, candidate, prepared.kept, prepared.warnings)
 
     def plan_change(self, change: ProposedChange, *, flows: bool = False, impact: bool = False) -> PlanView:
         """Return what a topology change would do on this host. The sender has already validated it.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any, Final
 
@@ -14,6 +14,8 @@ from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, topology_change_set
+from vswitchctl.topology.members import with_members
+from vswitchctl.topology.queries.current_hosts import apply_migrations
 
 FIRST_RELEASE: Final = (0, 6, 0)
 """Daemons older than this release need the complete topology to plan a change, not just the difference."""
@@ -37,6 +39,14 @@ class Proposal:
     """The new topology, with migrated VMs on their current hosts and with the VMs discovered in libvirt."""
     kept: tuple[str, ...]
     """The names of the nodes that stay in the topology although the new file does not list them."""
+    warnings: tuple[str, ...] = ()
+
+
+def with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
+    """Copy the migrations and the NICs that joined through libvirt from `known` to a proposed topology."""
+    if known is None:
+        return candidate
+    return apply_migrations(with_members(replace(candidate, failed=known.failed), known.members), known.moves)
 
 
 class ProposedChange(BaseModel):
@@ -106,7 +116,6 @@ def apply_proposed_change(change: ProposedChange, intent: Intent, host: str) -> 
         _patch_numbers(old.meters, change.meters),
         _patch_numbers(old.vnis, change.vnis),
         old.home or host,
-        failed=old.failed,
         places=allocate_rules(topology, old),
     )
 

@@ -8,38 +8,18 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy
 from vswitchctl.compiler.wiring_builder import datapath_type
-from vswitchctl.errors import Conflict, InvalidTopology
-from vswitchctl.feature import load_hooks
+from vswitchctl.errors import Conflict
 from vswitchctl.intent.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
-from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
-from vswitchctl.topology.object_reuse import shares_layout
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
-from vswitchctl.topology.validate import validate_edit, validate_submitted
+from vswitchctl.topology.validate import validate_submitted
 
 MAX_LISTED = 4
-
-
-def refuse_invalid(topology: Topology, known: Stored | None) -> None:
-    """Raise InvalidTopology if the topology has errors.
-
-    `known` is the stored version of the topology, which is assumed to be valid.
-    """
-    errors = validate_edit(topology, None if known is None else known.declared)
-    if errors:
-        raise InvalidTopology(errors)
-
-
-def refuse_in_cluster(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
-    """Run each feature's cluster-wide check, which raises Conflict to reject the new topology."""
-    if stored is None or not shares_layout(topology, stored.topology):
-        for hooks in load_hooks(PlanHooks).values():
-            hooks.refuse_in_cluster(topology, stored, read_hosts)
 
 
 def refuse_conflicts(

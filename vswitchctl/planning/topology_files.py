@@ -16,7 +16,7 @@ from vswitchctl.model.views.topology_file import TopologyFileView
 from vswitchctl.pki.text_keys import TextKeys
 from vswitchctl.topology.change_set import flat_sources
 from vswitchctl.topology.formats.networkx_io import dump_yaml
-from vswitchctl.topology.load import load_text
+from vswitchctl.topology.load import load_yaml
 from vswitchctl.topology.standalone_nodes import standalone_nodes
 
 LOG = logging.getLogger(__name__)
@@ -61,7 +61,9 @@ class TopologyFiles:
 
     def _original(self, topology: Topology, sources: Mapping[str, str], generation: int) -> TopologyFileView:
         file, text = self._decrypt(self._store.text(topology.name, generation))
-        document = load_text(text.removeprefix("\ufeff"), "yaml", file)
+        document = load_yaml(
+            text.removeprefix("\ufeff"), file, lambda applied: standalone_nodes(applied, topology)
+        )
         if document.topology is None:
             raise _NoOriginal("The applied file is not valid in this release of vswitchctl.")
         # A JSON document or a daemon before 0.8.0 can move the cited lines without creating a generation.
@@ -100,7 +102,7 @@ def _regenerate(
     # The text gets its own name, so that applying it cites no wrong lines of the user's file.
     file, text = f"{topology.name}.generated.yaml", dump_yaml(topology)
     lines: dict[str, int] = {}
-    for entity, source in load_text(text, "yaml", file).sources.items():
+    for entity, source in load_yaml(text, file).sources.items():
         cited, line = sources.get(entity), source.rpartition(":")[2]
         if cited and line.isdecimal():
             lines[cited] = min(int(line), lines.get(cited, int(line)))

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from functools import partial
+from typing import Any
 
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.intent.text_rows import EncryptedText
-from vswitchctl.intent.write_command import EntityWrite
-from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
+from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.model.state.intent import Unconfirmed
+from vswitchctl.model.topology import count_of
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
-from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.cluster_progress import ClusterOperations
-from vswitchctl.planning.entity_changes import node_change, refuse_invalid_change
-from vswitchctl.planning.older_hosts import refuse_new_entity_keys
 from vswitchctl.planning.plan import Planner
+from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, NodeRequest
 from vswitchctl.plurals import counted
-from vswitchctl.topology.change_set import (
-    policy_change_set,
-)
 
 
 class TopologyWriter:
@@ -47,26 +43,26 @@ class TopologyWriter:
 
     def apply(
         self,
-        document: TopologyDocument,
+        request: ChangeRequest,
         *,
         expected_generation: int | None = None,
         confirm: int | None = None,
         text: EncryptedText | None = None,
     ) -> OperationView:
-        """Store a topology, and return without waiting for the hosts to configure it.
+        """Store a change, and return without waiting for the hosts to configure it.
 
         With `confirm=N`, the change is rolled back unless the user confirms it within N seconds. `text` is
         the file from which the document was parsed.
 
-        Raises Outdated if the stored version is not `expected_generation` (0 for a new topology). Raises
-        Conflict if a required device is already in use.
+        Raises Outdated if the stored version is not `expected_generation` (0 for a new topology). Also
+        raises the errors of `Planner.check` and of `IntentDatabase.commit`.
         """
-        self._planner.check(document)
-        before = self._read(document.topology.name)
+        # An ACL or a group needs no device, and neither does the removal of a node.
+        if isinstance(request, DocumentRequest) or (isinstance(request, NodeRequest) and request.document):
+            self._planner.check(request)
+        before = read_including(self._store, request.name).get(request.name) if confirm else None
         waiting = {change.topology for change in self._store.unconfirmed()}
-        operation = self._write(
-            "apply", document, expected_generation=expected_generation, confirm=confirm, text=text
-        )
+        operation = self._write(request, expected_generation=expected_generation, confirm=confirm, text=text)
         is_new = before is None or before.generation != operation.generation
         if confirm is not None and (is_new or operation.topology in waiting):
             message = (
@@ -78,19 +74,13 @@ class TopologyWriter:
             )
         return operation
 
-    def _read(self, name: str) -> Stored | None:
-        return read_including(self._store, name).get(name)
-
-    def _write(
-        self, kind: Literal["apply", "rollback"], document: TopologyDocument, **how: Any
-    ) -> OperationView:
-        """Store a topology, and return an operation that tracks its rollout to the hosts.
-
-        Extra keyword arguments are passed to `IntentDatabase.write`.
-        """
+    def _write(self, request: ChangeRequest, **options: Any) -> OperationView:
+        """Store a change, and return an operation that tracks it. `TopologyWrite` has the options."""
+        size = count_of(request.document.topology) if isinstance(request, DocumentRequest) else None
+        write = TopologyWrite(request.name, partial(self._planner.prepare, request), size, **options)
         since = self._operations.moment()
-        stored = self._store.write(document.topology, document.sources, exact=document.exact, **how)
-        return self._operations.begin(kind, stored, since)
+        stored = self._store.commit(write)
+        return self._operations.begin("rollback" if write.rolled_back_to else "apply", stored, since)
 
     def _record_event(self, kind: EventKind, topology: str, generation: int, message: str) -> None:
         self._journal.record(NewEvent(kind, message, topology, "", {"generation": generation}))
@@ -110,9 +100,9 @@ class TopologyWriter:
         name, expected = waiting.topology, waiting.generation
         if not waiting.back:
             return self.destroy(name, expected_generation=expected, unconfirmed=True)
-        document, back = self._inventory.past(name, waiting.back), waiting.back
+        request = DocumentRequest(self._inventory.past(name, waiting.back), is_checked=False)
         return self._write(
-            "rollback", document, expected_generation=expected, rolled_back_to=back, unconfirmed=True
+            request, expected_generation=expected, rolled_back_to=waiting.back, unconfirmed=True
         )
 
     def rollback(
@@ -123,53 +113,9 @@ class TopologyWriter:
         Raises NotFound if the history lacks the requested version. Can also raise the same errors as `apply`.
         """
         document = self._inventory.past(topology, generation)
-        self._planner.check(document)
-        expected = expected_generation
-        return self._write("rollback", document, expected_generation=expected, rolled_back_to=generation)
-
-    def change_policy(
-        self, topology: str, change: PolicyChange, *, expected_generation: int | None = None
-    ) -> OperationView:
-        """Add, replace or remove one ACL or group without rewriting the rest of the topology.
-
-        The method does not wait for the hosts. Raises InvalidTopology if the change would make the topology
-        invalid. Also raises NotFound and Outdated.
-        """
-        refuse_new_entity_keys(change.value, lambda: self._read(topology), self._store.hosts)
-        request = EntityWrite(
-            topology,
-            lambda stored: policy_change_set(stored.topology, change),
-            refuse_invalid_change,
-            reads_members=False,
-        )
-        return self._write_entities(request, expected_generation)
-
-    def change_node(
-        self,
-        topology: str,
-        name: str,
-        document: NodeDocument | None,
-        source: str = "",
-        *,
-        expected_generation: int | None = None,
-        create: bool = False,
-    ) -> OperationView:
-        """Add, replace or remove one node and its links, without waiting for the hosts.
-
-        With `create=True`, the node must not exist yet. Raises InvalidTopology, NotFound or Outdated.
-        """
-        if document is not None:
-            self._planner.check_node(topology, name, document)
-        refuse_new_entity_keys(document, lambda: self._read(topology), self._store.hosts)
-        request = EntityWrite(
-            topology, lambda stored: node_change(stored, name, document, source, create=create)
-        )
-        return self._write_entities(request, expected_generation)
-
-    def _write_entities(self, request: EntityWrite, expected_generation: int | None) -> OperationView:
-        since = self._operations.moment()
-        stored = self._store.write_entities(request, expected_generation=expected_generation)
-        return self._operations.begin("apply", stored, since)
+        request = DocumentRequest(document, older_versions=lambda: [document.topology])
+        self._planner.check(request)
+        return self._write(request, expected_generation=expected_generation, rolled_back_to=generation)
 
     def destroy(
         self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False

@@ -17,7 +17,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.state.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import EndpointNode, Link, Node, Topology, link_name
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, is_equal_in_order
 
@@ -79,6 +79,14 @@ class ChangeSet:
         """
         keys = {*self.sections, *self.settings, *(entity.partition("/")[0] for entity in self.sources)}
         return keys.issubset(POLICY_SECTIONS)
+
+    @property
+    def only_removes(self) -> bool:
+        return bool(self.entities) and not self.settings and not any(map(self.written, self.entities))
+
+    def applied_alone(self, name: str) -> Topology:
+        """Return a topology that has only the added and replaced entries and the changed settings."""
+        return replace(self, order={}).applied(Topology(name=name))
 
     def written(self, section: str) -> tuple[Any, ...]:
         """Return the added or replaced entries of one topology section, such as 'networks'."""
@@ -192,12 +200,6 @@ _named_links: Final = Latest(_name_links, lambda topology: (topology.links,))
 
 def _first_link_name(link: Link) -> str:
     return f"{link_name(link)} 0"
-
-
-def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str, str]) -> ChangeSet:
-    """Return the change set that turns the stored topology into `topology`."""
-    change = topology_change_set(stored.declared, topology)
-    return replace(change, sources=source_changes(sources, stored.sources))
 
 
 def topology_change_set(before: Topology, topology: Topology) -> ChangeSet:

@@ -18,7 +18,7 @@ from vswitchctl.topology.formats.python_source import run_file
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.loading.marked_data import MAX_BYTES, Place, Source, Unreadable, decode
-from vswitchctl.topology.validate import assemble
+from vswitchctl.topology.validate import StandaloneNodes, assemble
 
 Format = Literal["yaml", "json", "graphml"]
 
@@ -46,12 +46,22 @@ def load_text(text: str, format: Format = "yaml", name: str = "topology") -> Doc
     """Load a topology from a string. `name` is used as the file name in messages and source locations."""
     if format == "graphml":
         return assemble(read_graphml(text, name))
-    source = read_json(text, name) if format == "json" else read_yaml(text, name)
-    if format == "json" and is_node_link(source.data):
+    if format == "yaml":
+        return load_yaml(text, name)
+    source = read_json(text, name)
+    if is_node_link(source.data):
         node_link_data(source)
     elif is_lab_file(source):
         source.data = None
     return assemble(source)
+
+
+def load_yaml(text: str, name: str, standalone: StandaloneNodes | None = None) -> Document:
+    """Load a YAML file, which may refer to the nodes that `standalone` names."""
+    source = read_yaml(text, name)
+    if is_lab_file(source):
+        source.data = None
+    return assemble(source, standalone)
 
 
 def place_of_file(path: FilePath) -> Place:

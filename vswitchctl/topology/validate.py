@@ -34,14 +34,16 @@ from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, POLICY_SECTIONS, CopyReuse, shares_layout
 from vswitchctl.topology.short_forms import expand
-from vswitchctl.topology.standalone_nodes import with_standalone_nodes
+
+StandaloneNodes = Callable[[Topology], Iterable[str]]
+"""Returns the names of the nodes that were added to a topology outside its file."""
 
 
-def assemble(source: Source) -> Document:
+def assemble(source: Source, standalone: StandaloneNodes | None = None) -> Document:
     """Validate a parsed file and return the resulting `Document`.
 
     Invalid input raises no exception. If the file could not be parsed, the document contains only the errors
-    and warnings from reading the file.
+    and warnings from reading the file. The file may refer to the nodes that `standalone` names.
     """
     if source.data is None:
         if not source.findings:
@@ -61,7 +63,13 @@ def assemble(source: Source) -> Document:
     if shape.topology is None:
         return Document(None, {}, sort_findings(findings))
     placing = SourceLocator(expansion, shape, source.place)
-    findings += placing.findings(issues(shape.topology, shape.broken | expansion.broken))
+    broken = shape.broken | expansion.broken
+    found = tuple(issues(shape.topology, broken))
+    if standalone is not None and any(issue.severity == "error" for issue in found):
+        # Leave references to these nodes unchecked. They are checked when the file is merged with them.
+        elsewhere = {f"nodes/{name}" for name in standalone(shape.topology)}
+        found = tuple(issues(shape.topology, broken | elsewhere)) if elsewhere else found
+    findings += placing.findings(found)
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
     return Document(topology, entity_sources(shape.topology, placing.place), sort_findings(findings))
@@ -188,9 +196,7 @@ def check_layout(subject: Subject) -> Iterator[Issue]:
 check_changed_layout: Final = ChangedLayoutCheck(check_layout)
 
 
-def issues(
-    topology: Topology, broken: frozenset[str] = frozenset(), layout: Check = check_layout
-) -> Iterator[Issue]:
+def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator[Issue]:
     """Run all checks on a topology and yield their errors and warnings.
 
     `broken` names the malformed objects that were dropped from the topology, such as 'nodes/web1'.
@@ -198,9 +204,9 @@ def issues(
     try:
         topology = with_chosen_addresses(topology)
     except NoAddressLeft as error:
-        yield _build_no_address_issue(error)
+        yield no_address_issue(error)
     checks = all_checks()
-    yield from _found((layout, *checks.tightened, *checks.policy), Subject(topology, broken))
+    yield from _found((check_layout, *checks.tightened, *checks.policy), Subject(topology, broken))
 
 
 def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
@@ -228,7 +234,7 @@ def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
         )
 
 
-def _build_no_address_issue(error: NoAddressLeft) -> Issue:
+def no_address_issue(error: NoAddressLeft) -> Issue:
     node, interface = split_end(error.end)
     return Issue(("nodes", node, "interfaces", interface, "ip"), error.message, error.remedy)
 
@@ -274,38 +280,41 @@ _submitted_layout_issues: Final = Latest(
 )
 
 
-def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:
-    """Run only the checks that involve ACLs and groups, and return the errors and warnings."""
-    return sort_findings(
-        finding_at(issue, place(issue.path)) for issue in _found(all_checks().policy, subject)
-    )
+def edit_errors(
+    topology: Topology, before: Topology | None, only_removes: bool = False
+) -> tuple[tuple[Issue, ...], tuple[Issue, ...]]:
+    """Return the errors that an edit adds, and the errors of `before` that remain.
 
-
-def validate_edit(
-    topology: Topology, known: Topology | None, place: Callable[[Path], Place] = lambda _: Place("topology")
-) -> tuple[Finding, ...]:
-    """Validate an edited topology and return its errors, without warnings.
-
-    `known` is the topology before the edit. If the edit affects only ACLs and groups, only those are checked.
+    An earlier release may have stored an error, which must block neither other edits nor its own correction.
+    If the edit affects only ACLs and groups, only those are checked.
     """
-    if known is None or not shares_layout(topology, known):
-        topology = with_standalone_nodes(topology, known)
-        try:
-            topology = with_chosen_addresses(topology, known)
-        except NoAddressLeft as error:
-            issue = _build_no_address_issue(error)
-            return (finding_at(issue, place(issue.path)),)
-    if known is None or not _same_layout(topology, known):
-        findings = validate_submitted(topology, place)
-        address_conflicts = (
-            automatic_addresses.check_assigned_address_conflicts(topology, known) if known is not None else ()
-        )
-        findings = sort_findings(
-            (*findings, *(finding_at(issue, place(issue.path)) for issue in address_conflicts))
-        )
+    found: Iterable[Issue]
+    former: Iterable[Issue] = ()
+    if before is not None and shares_layout(topology, before):
+        subject = policy_subject(topology, before)
+        found = _found(all_checks().policy, subject)
+        former = _found(all_checks().policy, Subject(before, changed_policy=subject.changed_policy))
     else:
-        findings = validate_policy(policy_subject(topology, known), place)
-    return tuple(finding for finding in findings if finding.severity == "error")
+        found = _submitted_issues(_original_of(topology))
+        if before is not None:
+            found = (*found, *automatic_addresses.check_assigned_address_conflicts(topology, before))
+            former = issues(before)
+    errors = tuple(issue for issue in found if issue.severity == "error")
+    if before is None or not errors:
+        return errors, ()
+
+    def identity(issue: Issue, version: Topology) -> tuple[Path, str]:
+        path = issue.path
+        if path[:1] == ("links",) and len(path) > 1:  # The index of a link can shift.
+            path = ("links", link_name(version.links[int(path[1])]), *path[2:])
+        # A removal can lessen an error, such as a sum that is too large, and so change its message.
+        return path, "" if only_removes else issue.message
+
+    stored = {identity(issue, before) for issue in former if issue.severity == "error"}
+    return (
+        tuple(issue for issue in errors if identity(issue, topology) not in stored),
+        tuple(issue for issue in errors if identity(issue, topology) in stored),
+    )
 
 
 def new_value_errors(
@@ -330,10 +339,6 @@ def _tightened_issues(subject: Subject) -> Iterator[Issue]:
 
 def _tightened_warnings(subject: Subject) -> Iterator[Issue]:
     return (issue._replace(severity="warning") for issue in _tightened_issues(subject))
-
-
-def _same_layout(topology: Topology, known: Topology) -> bool:
-    return all(getattr(topology, name) == getattr(known, name) for name in LAYOUT_FIELDS)
 
 
 def policy_subject(topology: Topology, stored: Topology) -> Subject:

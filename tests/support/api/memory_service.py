@@ -19,20 +19,20 @@ from typing import Any
 from prometheus_client import Metric
 
 from tests.support.api.memory_captures import MemoryCaptures
+from tests.support.samples.prepared import prepared
 from vswitchctl.api.examples import EXAMPLES
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import Leaving
-from vswitchctl.errors import Conflict, NotFound, UserError
+from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.traffic.views import TrafficService
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.text_rows import EncryptedText
-from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
+from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, Unconfirmed
 from vswitchctl.model.state.intent import Stored as StoredIntent
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Bridge, Group, LinuxBridge, Topology, link_name
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, link_name
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import Status
@@ -73,7 +73,7 @@ from vswitchctl.model.views.vms import (
     VmView,
 )
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, PolicyRequest
 from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
@@ -328,7 +328,13 @@ class MemoryService(DeclaredService):
             self._changed.wait_for(lambda: self._operations[operation_id] != seen, timeout)
             return self._operations[operation_id]
 
-    def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
+    def _prepare(self, request: ChangeRequest) -> TopologyDocument:
+        after = prepared(request, MemoryStore(self).read().get(request.name))
+        sources = {path: line for path, line in after.sources.items() if line}
+        return TopologyDocument(topology=after.topology, sources=sources)
+
+    def plan(self, request: ChangeRequest, *, flows: bool = False, impact: bool = False) -> PlanView:
+        document = self._prepare(request)
         with self._changed:
             stored = self.all.get(document.topology.name)
         declared = declared_plan(_intent(stored.document) if stored else None, _intent(document))
@@ -350,13 +356,14 @@ class MemoryService(DeclaredService):
 
     def apply(
         self,
-        document: TopologyDocument,
+        request: ChangeRequest,
         *,
         expected_generation: int | None = None,
         confirm: int | None = None,
         text: None = None,
     ) -> OperationView:
-        view = self._store("apply", document, expected_generation, "apply")
+        document, kind = self._prepare(request), "policy" if isinstance(request, PolicyRequest) else "apply"
+        view = self._store("apply", document, expected_generation, kind)
         if confirm is not None:
             until = datetime.now(UTC) + timedelta(seconds=confirm)
             self.all[document.topology.name].confirm_by = until
@@ -398,30 +405,9 @@ class MemoryService(DeclaredService):
     def rollback(
         self, topology: str, generation: int, *, expected_generation: int | None = None
     ) -> OperationView:
-        return self._store("rollback", self.past(topology, generation), expected_generation, "rollback")
-
-    def change_policy(
-        self, topology: str, change: PolicyChange, *, expected_generation: int | None = None
-    ) -> OperationView:
-        found = self._find(topology).document
-        if change.value is None and change.name not in getattr(found.topology, change.section):
-            raise NotFound(f"topology '{topology}' has no {change.noun} named '{change.name}'")
-        sources = {**found.sources, **change.sources}
-        changed = TopologyDocument(topology=change.applied(found.topology), sources=sources)
-        ends = {*changed.topology.nodes, *changed.topology.endpoints()}
-        for unknown in set(change.value.members) - ends if isinstance(change.value, Group) else ():
-            raise UserError(f"there is no end '{unknown}'", "members are ends and nodes of the topology")
-        return self._store("apply", changed, expected_generation, "policy")
-
-    def change_node(
-        self, topology: str, name: str, document: NodeDocument | None, source: str = "",
-        *, expected_generation: int | None = None, create: bool = False,
-    ) -> OperationView:  # fmt: skip
-        change = node_change(self.stored(topology), name, document, source, create=create)
-        found = self._find(topology).document
-        sources = {path: line for path, line in change.applied_sources(found.sources).items() if line}
-        changed = TopologyDocument(topology=change.applied(found.topology), sources=sources)
-        return self._store("apply", changed, expected_generation, "apply")
+        document = self.past(topology, generation)
+        request = DocumentRequest(document, older_versions=lambda: [document.topology])
+        return self._store("rollback", self._prepare(request), expected_generation, "rollback")
 
     def destroy(self, name: str, *, expected_generation: int | None = None) -> OperationView:
         plan = self.plan_destroy(name)

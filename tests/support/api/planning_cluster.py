@@ -16,6 +16,7 @@ from anyio import CapacityLimiter
 from fastapi import FastAPI
 from starlette.types import Receive, Scope, Send
 
+from tests.support.samples.prepared import basis_of
 from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
 from vswitchctl.api.http.authentication import calls_of
@@ -23,6 +24,7 @@ from vswitchctl.cluster.api_errors import Reply, error_from_response
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.errors import Unreachable
+from vswitchctl.intent.prepared import Basis
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import (
@@ -54,13 +56,16 @@ class PlanningHost:
         self.netlink = ObservedNetlink(NetlinkState(), {}, {}, {})
         self.facts = Facts(host=name, system_datapath=True)
         self.loop = self._create_loop()
-        self.planner = Planner(lambda _: self.intent, self.loop, load_apps(), self.registered)
+        self.planner = Planner(lambda _: self.intent, self.loop, load_apps(), self._basis)
         self.inventory = SimpleNamespace(stored=lambda topology: find(self.intent, topology))
         self._cluster = cluster
         self._app = FastAPI(routes=list(ROUTES))
         self._app.state.host = self._app.state.peers = self
         self._calls = calls_of(self._app)
         problems.install(self._app)
+
+    def _basis(self, name: str) -> Basis:
+        return basis_of(name, self.intent.get(name), hosts=self.registered(), receiver=self.host)
 
     def _create_loop(self) -> Any:
         compiler, ovs = Compiler(load_apps()), ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())

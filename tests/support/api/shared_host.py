@@ -18,6 +18,7 @@ from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import Hop, TraceView, Way
 from vswitchctl.model.views.vms import NicView, VmView
+from vswitchctl.planning.requests import DocumentRequest
 
 
 def interface(network: str, number: int, *acls: str, **more: Any) -> dict[str, Any]:
@@ -101,7 +102,9 @@ def traced(*entities: str, **changed: Any) -> TraceView:
 def fill(service: MemoryService) -> None:
     """Put the host's state into a service."""
     for body in (SHARED, OTHER):
-        service.apply(TopologyDocument(topology=Topology.model_validate(body)))
+        service.apply(
+            DocumentRequest(TopologyDocument(topology=Topology.model_validate(body)), is_checked=False)
+        )
     service.flow_views = {
         "br-a": (
             FlowView(bridge="br-a", table="l2", entity="shared/interfaces/red1:eth0", match="red", packets=1),

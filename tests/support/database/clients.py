@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 from threading import Event
 from typing import Any
 
@@ -13,13 +14,13 @@ import pytest
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.rich_topology import RICH
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.write_command import EntityWrite
+from vswitchctl.intent.write_command import TopologyWrite
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
-from vswitchctl.model.topology import Topology
-from vswitchctl.topology.change_set import (
-    policy_change_set,
-)
+from vswitchctl.model.topology import Topology, count_of
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.prepare import prepare
+from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, PolicyRequest
 
 SECONDS = 60
 """Until a wait for an event counts as failed; nothing here takes this long."""
@@ -38,15 +39,16 @@ class Client(IntentDatabase):
         if self._pass_on is not None:
             self._pass_on()
 
-    def write_policy(
-        self, topology: str, change: PolicyChange, check: Callable[[Stored], None], **options: Any
-    ) -> Stored:
-        """Write one ACL or group. `check` receives the topology with the change."""
-        request = replace(
-            policy_write(topology, change),
-            check=lambda stored, changes: check(replace(stored, topology=changes.applied(stored.topology))),
-        )
-        return self.write_entities(request, **options)
+    def write(self, topology: Topology, sources: Mapping[str, str], **options: Any) -> Stored:
+        """Store a topology without validation."""
+        return self.commit(document_write(topology, sources, **options))
+
+    def write_policy(self, topology: str, change: PolicyChange, **options: Any) -> Stored:
+        """Store one ACL or group without validation."""
+        return self.submit(PolicyRequest(topology, change, is_checked=False), **options)
+
+    def submit(self, request: ChangeRequest, **options: Any) -> Stored:
+        return self.commit(write_of(request, **options))
 
     def wait_for(self, name: str, generation: int = 1, line: tuple[str, str] | None = None) -> Stored:
         """line: an entity and the source that it is to have by then."""
@@ -59,11 +61,30 @@ class Client(IntentDatabase):
             assert self._news.wait(SECONDS), f"generation {generation} of '{name}' never came"
 
 
-def policy_write(topology: str, change: PolicyChange) -> EntityWrite:
-    """Return the request that writes one ACL or group without validation."""
-    return EntityWrite(
-        topology, lambda stored: policy_change_set(stored.topology, change), reads_members=False
-    )
+def write_of(request: ChangeRequest, **options: Any) -> TopologyWrite:
+    """Return the write that the daemon would commit for a request."""
+    size = count_of(request.document.topology) if isinstance(request, DocumentRequest) else None
+    return TopologyWrite(request.name, partial(prepare, request), size, **options)
+
+
+def document_write(
+    topology: Topology, sources: Mapping[str, str], exact: bool = False, **options: Any
+) -> TopologyWrite:
+    """Return the write that stores a topology without validation, as an earlier release may have done."""
+    document = TopologyDocument(topology=topology, sources=dict(sources), exact=exact)
+    return write_of(DocumentRequest(document, is_checked=False), **options)
+
+
+def overtaken(write: TopologyWrite, by: Callable[[], object]) -> TopologyWrite:
+    """Return a write whose first attempt is prepared just before the other write `by` is stored."""
+    pending = [by]
+
+    def prepare(basis):
+        while pending:
+            pending.pop()()
+        return write.prepare(basis)
+
+    return replace(write, prepare=prepare)
 
 
 Open = Callable[..., Client]
@@ -103,7 +124,3 @@ def rich(**changes: Any) -> Topology:
 def acl(name: str, *ports: int) -> PolicyChange:
     rule = {"direction": "in", "action": "allow", "protocol": "tcp", "ports": list(ports)}
     return PolicyChange("acls", name, (Rule.model_validate(rule),), f"{name}.yaml:1")
-
-
-def fine(_stored: Stored) -> None:
-    """Nothing speaks against it."""

@@ -379,8 +379,8 @@ def test_an_acl_or_group_of_another_shape_is_refused(api: Served, address: str, 
 def test_an_acl_of_an_unknown_topology_is_not_found(api: Served) -> None:
     for answer, said in (
         (api.http.get("/topologies/none/acls/web"), "topology 'none' does not exist"),
-        (api.http.put("/topologies/none/acls/web", json=[RULE]), "no topology 'none'"),
-        (api.http.delete("/topologies/none/groups/g"), "no topology 'none'"),
+        (api.http.put("/topologies/none/acls/web", json=[RULE]), "topology 'none' does not exist"),
+        (api.http.delete("/topologies/none/groups/g"), "topology 'none' does not exist"),
     ):
         assert said in problem(answer, 404).detail
 

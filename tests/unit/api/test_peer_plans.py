@@ -21,7 +21,6 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.planning import plan as plan_module
-from vswitchctl.planning import proposer
 from vswitchctl.planning.refuse_uplinks import list_kernel_uplinks
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import apply_migrations
@@ -126,7 +125,7 @@ def test_other_hosts_neither_validate_nor_compare_the_topology(
 ) -> None:
     host, request = sent_change
     assert list(json.loads(request.content)["change_set"]["entities"]["nodes"]) == ["vm10"]
-    monkeypatch.delattr(proposer.Proposer, "__call__")
+    monkeypatch.delattr(host.planner, "prepare")
     monkeypatch.delattr(plan_module, "validation_warnings")
     monkeypatch.delattr(plan_module, "declared_plan")
     assert host.receive(request, sender="hv0").status_code == 200

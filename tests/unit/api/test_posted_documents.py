@@ -9,14 +9,15 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
+from tests.support.samples.prepared import prepared
 from tests.support.simulation.policies import document, policy
 from vswitchctl.api.topology_parsing import DocumentParser, FileParser
-from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import load_text
 
@@ -56,7 +57,7 @@ def test_a_rule_with_an_unknown_peer_is_refused_where_only_acls_were_edited(kind
     edited = TOPOLOGY.model_copy(update={"acls": {**TOPOLOGY.acls, next(iter(TOPOLOGY.acls)): (rule,)}})
     for known in (None, Stored(TOPOLOGY, 1, {})):
         with pytest.raises(InvalidTopology, match="unknown"):
-            check(TopologyDocument(topology=edited), known)
+            prepared(DocumentRequest(TopologyDocument(topology=edited)), known)
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,7 @@ from vswitchctl.model.views.inventory import (
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest
 
 LISTS: dict[str, type[View]] = {
     "topologies": TopologyView,
@@ -91,7 +92,7 @@ def test_yes_takes_back_nothing_that_was_changed_since_the_plan(
         def then_changed(*asked: Any, planned: Any = planned, **keys: Any) -> Any:
             plan = planned(*asked, **keys)
             monkeypatch.undo()
-            api.service.apply(change)
+            api.service.apply(DocumentRequest(change, is_checked=False))
             return plan
 
         monkeypatch.setattr(api.service, name, then_changed)

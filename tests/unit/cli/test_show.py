@@ -23,6 +23,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import NicView, VmView
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, strip_prefix_length
 from vswitchctl.topology.load import load_text
 
@@ -71,7 +72,11 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
         shell = CommandLine(api.socket, tmp_path_factory.mktemp("show"))
         for file, text in (("shop.yaml", SHOP), ("other.yaml", OTHER)):
             loaded = load_text(text, "yaml", file)
-            api.service.apply(TopologyDocument(topology=loaded.require(), sources=loaded.sources))
+            api.service.apply(
+                DocumentRequest(
+                    TopologyDocument(topology=loaded.require(), sources=loaded.sources), is_checked=False
+                )
+            )
             shell.write(file, text)
         interface = {"topology": "shop", "entity": f"interfaces/app:{MAC}"}
         nic = NicView(mac=MAC, network="web", status="in-sync", **interface)
@@ -197,7 +202,9 @@ def test_a_fault_affects_only_its_own_leases(health: str, blockage: Blockage, st
 def test_tenants_that_share_an_outside_network_see_nothing_of_each_other() -> None:
     paths = ("/nodes", "/interfaces", "/portgroups", "/routers", "/routes", "/nat", "/subnets", "/addresses")
     with served_tls() as api:
-        api.service.apply(TopologyDocument(topology=load_text(SHOP, "yaml").require()))
+        api.service.apply(
+            DocumentRequest(TopologyDocument(topology=load_text(SHOP, "yaml").require()), is_checked=False)
+        )
         texts = {}
         for tenant in ("shop", "site"):
             with api.client(api.secret(tenant=tenant)) as http:

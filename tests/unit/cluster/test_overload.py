@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from tests.support.database.clients import SECONDS, Open, connect, lans
+from tests.support.database.clients import SECONDS, Open, connect, document_write, lans
 from tests.support.database.intent_server import unclustered_server
 from vswitchctl.cluster.api_errors import error_from_problem
 from vswitchctl.cluster.peers import Peers
@@ -43,7 +43,9 @@ def test_a_stored_write_succeeds_if_the_own_replica_is_late(connect: Open) -> No
     with closing(FullReplica(own, connect)) as site:
         site.read()
         threading.Timer(0.5, resume.set).start()
-        assert site.write(lans("t", "a", "b"), {}).generation == own.read()["t"].generation == 2
+        assert (
+            site.commit(document_write(lans("t", "a", "b"), {})).generation == own.read()["t"].generation == 2
+        )
 
 
 def test_the_status_of_one_host_needs_no_full_replica(connect: Open, tmp_path: Path) -> None:

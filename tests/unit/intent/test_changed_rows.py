@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 from hypothesis import HealthCheck, given, settings
@@ -10,15 +11,12 @@ from hypothesis import strategies as st
 from tests.support.simulation.policies import document, policy
 from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate_zones
 from vswitchctl.intent.changed_rows import edit_rows
-from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.history import create_patch, form_of, forms_of, summary
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Part, to_part
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.topology.change_set import (
-    document_change_set,
-)
+from vswitchctl.topology.change_set import source_changes, topology_change_set
 from vswitchctl.topology.object_reuse import shares_layout
 
 
@@ -58,10 +56,13 @@ def test_rows_and_history_are_those_of_the_whole(seed: int) -> None:
     edited = stored.topology.model_copy(update=changed)
     sources = sources_of(edited, random)
     assert shares_layout(edited, stored.topology)
-    change = document_change_set(stored, edited, sources)
+    change = replace(
+        topology_change_set(stored.topology, edited), sources=source_changes(sources, stored.sources)
+    )
     assert change.is_policy_only
 
-    found, _ = edit_rows(part, stored, change, edited, sources, Claims)
+    after = replace(stored, topology=edited, sources=sources, places=allocate_rules(edited, stored))
+    found = edit_rows(part, stored.topology, change, after)
     whole = rows(edited, sources, part, stored)
     assert found == whole
     assert to_stored(whole).topology == edited

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.call_counts import calls
 from tests.support.commands import run
-from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, rich
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, rich
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.samples import many_vms
 from tests.support.samples.named_vms import member, named
@@ -21,9 +21,10 @@ from vswitchctl.intent.changed_rows import rebuild_rows
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.schema_file import schema_path
 from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION
-from vswitchctl.intent.write_command import EntityWrite
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Link, Namespace, Topology, entities
+from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.change_set import node_change_set
 
 __all__ = ["connect"]
@@ -40,7 +41,7 @@ server = unclustered_server
 def compare_rows(monkeypatch: pytest.MonkeyPatch) -> None:
     """Compare the rows of each write with rows that are all encoded again."""
 
-    def rebuild(*arguments: Any, reuse: bool) -> tuple[Part, Stored]:
+    def rebuild(*arguments: Any, reuse: bool) -> Part:
         result = rebuild_rows(*arguments, reuse=reuse)
         assert result == rebuild_rows(*arguments)
         return result
@@ -78,9 +79,8 @@ def edit_randomly(topology: Topology, random: Random, step: int) -> Topology:
 
 def put_namespace(client: Client, name: str, source: str) -> Stored:
     links = (Link(ends=(f"{name}:eth0", "br0")),)
-    return client.write_entities(
-        EntityWrite("t", lambda stored: node_change_set(stored.topology, name, NAMESPACE, links, source))
-    )
+    document = NodeDocument(node=NAMESPACE, links=links)
+    return client.submit(NodeRequest("t", name, document, source, is_checked=False))
 
 
 @pytest.mark.usefixtures("compare_rows")
@@ -99,7 +99,7 @@ def test_a_follower_reads_the_same_as_a_new_client(server: IntentServer, connect
         else:
             topology = edit_randomly(topology, random, step)
             sources = lines_of(topology, step + 2)
-            written = writer.write(topology, sources)
+            written = writer.write(topology, sources, exact=True)
             assert written.sources == sources
         after = follower.wait_for("t", written.generation)
         assert (after.topology, after.sources, after.zones) == (topology, sources, written.zones)
@@ -154,7 +154,7 @@ def test_a_changed_acl_does_not_read_the_members_again(
     client.report_members([member(1, "web1").nic])
     before = client.read()["shop"]
     monkeypatch.setattr(replica, "read_members", lambda _: pytest.fail("the members were read again"))
-    client.write_policy("shop", acl("web", 80), fine)
+    client.write_policy("shop", acl("web", 80))
     after = client.wait_for("shop", 2)
     monkeypatch.undo()
     assert after.members
@@ -187,7 +187,7 @@ def test_a_write_of_an_older_release_cancels_the_shifts(server: IntentServer, co
     mutations = [["revision", "+=", 1], ["generation", "+=", 1]]
     server.transact({"op": "mutate", "table": "Topology", "where": [], "mutations": mutations})
     assert link_sources(server).items() <= writer.wait_for("t", 2).sources.items()
-    writer.write_policy("t", acl("web", 80), fine)
+    writer.write_policy("t", acl("web", 80))
     assert link_sources(server).items() <= writer.read()["t"].sources.items()
 
 

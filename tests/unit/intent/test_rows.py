@@ -88,6 +88,8 @@ def test_schema_is_the_database() -> None:
         "Cluster_Record",
         "Tunnel_Key",
         "Migration_Grant",
+        "Write_Log",
+        "Freed_Numbers",
         "RBAC_Role",
     ]
     assert ["host", "device"] in SCHEMA["tables"]["Claim"]["indexes"]

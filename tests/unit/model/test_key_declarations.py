@@ -15,7 +15,7 @@ from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.single_node import node_issues
+from vswitchctl.topology.validate import edit_errors
 
 RECORDS = {
     record: version
@@ -101,12 +101,12 @@ nodes:
         links = tuple(link for link in plain.links if f"{without}:eth0" not in link.ends)
         return FutureTopology.model_construct(**dict(plain) | {"nodes": nodes, "links": links})
 
-    def errors(changed_node: str, after: Topology) -> list[str]:
-        return [issue.message for issue in node_issues(mirror_to("ids:eth0"), after, changed_node)]
+    def errors(after: Topology) -> list[str]:
+        return [issue.message for issue in edit_errors(after, mirror_to("ids:eth0"))[0]]
 
-    assert errors("web1", mirror_to("ids")) == errors("web1", mirror_to("ids:eth0", without="web1")) == []
-    assert errors("web1", mirror_to("ids:eth1")) == ["unknown interface 'ids:eth1'"]
-    assert errors("ids", mirror_to("ids:eth0", without="ids")) == ["unknown node 'ids'"]
+    assert errors(mirror_to("ids")) == errors(mirror_to("ids:eth0", without="web1")) == []
+    assert errors(mirror_to("ids:eth1")) == ["unknown interface 'ids:eth1'"]
+    assert errors(mirror_to("ids:eth0", without="ids")) == ["unknown node 'ids'"]
 
 
 @pytest.mark.parametrize(

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.samples.prepared import prepared
 from vswitchctl import __version__
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.declaration import key
-from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Interface, Namespace
-from vswitchctl.planning.older_hosts import refuse_new_entity_keys, refuse_new_keys
+from vswitchctl.planning.older_hosts import refuse_new_keys
+from vswitchctl.planning.requests import PolicyRequest
+from vswitchctl.topology.change_set import node_change_set
 from vswitchctl.topology.load import load_text
 
 SITE = """
@@ -59,7 +61,8 @@ def test_a_new_key_needs_the_new_release_on_the_hosts_of_the_topology(placeholde
 def test_released_keys_work_with_older_hosts() -> None:
     topology, older = site(), hosts(hv1=__version__, hv2="0.2.0")
     refuse_new_keys(topology, "hv1", older)
-    refuse_new_entity_keys(topology.acls["web"], lambda: Stored(topology, 1, {}), older)
+    change = PolicyChange("acls", "copy", topology.acls["web"])
+    prepared(PolicyRequest("shop", change), Stored(topology, 1, {}), hosts=older())
 
 
 @pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS[3:])
@@ -67,7 +70,8 @@ def test_a_single_acl_or_group_is_checked_too(placeholder: str, value: str) -> N
     section, name = ("acls", "web") if placeholder == "PEER" else ("groups", "front")
     entity = getattr(site(**{placeholder: value}), section)[name]
     with pytest.raises(Conflict, match="too old to enforce"):
-        refuse_new_entity_keys(entity, lambda: Stored(site(), 1, {}), hosts(hv2="0.2.0"))
+        request = PolicyRequest("shop", PolicyChange(section, name, entity))
+        prepared(request, Stored(site(), 1, {}), hosts=hosts(hv2="0.2.0")())
 
 
 @pytest.mark.parametrize("value", [0, 7])
@@ -77,8 +81,10 @@ def test_the_declaration_alone_makes_every_host_of_the_cluster_need_the_release(
 
     def write_node(version: str, **keys: int) -> None:
         interfaces = {"eth0": FutureInterface(network="web", **keys)}
-        document = NodeDocument(node=Namespace(kind="namespace", tenant="shop", interfaces=interfaces))
-        refuse_new_entity_keys(document, lambda: Stored(site(), 1, {}), hosts(unrelated=version))
+        change = node_change_set(
+            site(), "new", Namespace(kind="namespace", tenant="shop", interfaces=interfaces)
+        )
+        refuse_new_keys(change.applied(site()), "hv1", hosts(unrelated=version), site(), change)
 
     write_node("9.0.0")
     write_node("9.1.0", weight=value)

@@ -11,6 +11,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.events import EventFilter
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.planning.writer import TopologyWriter
 
 
@@ -28,8 +29,8 @@ class Store:
     def unconfirmed(self) -> tuple[()]:
         return ()
 
-    def write(self, topology: Topology, sources: object, **_: object) -> Stored:
-        return self.stored.setdefault(topology.name, allocated(topology))
+    def commit(self, write: Any) -> Stored:
+        return self.stored.setdefault(write.name, allocated(Topology(name=write.name)))
 
 
 def test_an_apply_that_changes_nothing_awaits_no_confirmation() -> None:
@@ -40,12 +41,12 @@ def test_an_apply_that_changes_nothing_awaits_no_confirmation() -> None:
             topology=stored.topology.name, generation=stored.generation
         ),
     )
-    planner = SimpleNamespace(check=lambda document: None)
+    planner = SimpleNamespace(check=lambda request: None, prepare=lambda request, basis: None)
     given: list[Any] = [Store(), None, planner, operations, journal]
     writer = TopologyWriter(*given)
     document = TopologyDocument(topology=Topology.model_validate({"name": "trial"}))
     for _ in range(2):
-        writer.apply(document, confirm=60)
+        writer.apply(DocumentRequest(document), confirm=60)
     events = journal.after(0, EventFilter(frozenset(("confirmation",)))).events
     assert [event.message for event in events] == [
         "generation 1 of topology trial will be rolled back in 60 seconds unless you confirm it"

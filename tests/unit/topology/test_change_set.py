@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -12,7 +13,7 @@ from tests.support.samples.rich_topology import RICH, names_in_order
 from vswitchctl.intent.history import create_patch, form_of, forms_of, summary, undo_patch
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.topology.change_set import SECTIONS, ChangeSet, document_change_set
+from vswitchctl.topology.change_set import SECTIONS, ChangeSet, source_changes, topology_change_set
 
 
 def random_version(random: Random) -> Stored:
@@ -36,7 +37,10 @@ def test_a_change_set_gives_the_document_and_its_history(seed: int) -> None:
     random = Random(seed)
     before = random_version(random) if seed else Stored(Topology(name="rich"), 1, {})
     after = random_version(random)
-    sent = document_change_set(before, after.topology, after.sources)
+    sent = replace(
+        topology_change_set(before.topology, after.topology),
+        sources=source_changes(after.sources, before.sources),
+    )
     change = ChangeSet.from_data(json.loads(json.dumps(sent.to_data())))
     assert change == sent
     topology = change.applied(before.topology)
@@ -52,8 +56,8 @@ def test_a_change_set_gives_the_document_and_its_history(seed: int) -> None:
 
 def test_a_change_set_contains_only_what_differs() -> None:
     stored = Stored(rich(), 1, {})
-    assert document_change_set(stored, rich(), {}) == ChangeSet()
-    change = document_change_set(stored, rich(nodes=RICH["nodes"] | {"new": {"kind": "bridge"}}), {})
+    assert topology_change_set(stored.topology, rich()) == ChangeSet()
+    change = topology_change_set(stored.topology, rich(nodes=RICH["nodes"] | {"new": {"kind": "bridge"}}))
     assert change.to_data() == {
         "entities": {"nodes": {"new": {"kind": "bridge"}}},
         "sources": {},

@@ -1,4 +1,4 @@
-"""Loading and checking only the changed endpoints gives the same result as the complete calculation."""
+"""Checking only the changed endpoints gives the same result as the complete calculation."""
 
 from __future__ import annotations
 
@@ -6,38 +6,40 @@ from collections.abc import Iterator
 from random import Random
 
 import pytest
-import yaml
 
-from tests.support.call_counts import calls
 from tests.support.samples.edited_site import edit_endpoints, edit_lines, site_text
 from vswitchctl.topology.checks.changed_layout import ChangedLayoutCheck
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.loading.edited_file import ReadFile, read_again
+from vswitchctl.topology.loading.marked_data import MarkedDict
+from vswitchctl.topology.loading.model_validation import check_shape
+from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.validate import check_layout, validate, validate_submitted
 
 SITE = site_text(20)
 
 
-def reload(text: str, last: ReadFile | None, name: str = "site.yaml") -> ReadFile:
-    """Load a file after an edit, and compare the result with a complete load."""
-    document, complete = read_again(text, name, last), load_text(text, "yaml", name)
-    assert document == complete, text
-    if document.topology is not None:
-        assert document.topology.model_dump_json() == complete.require().model_dump_json(), text
-    return ReadFile(name, text, document)
+def check_edit(text: str, before: str) -> bool:
+    """Compare the check of an edit with a complete check, and return whether the edited file is valid."""
+    validate_submitted(load_text(before).require())
+    source = read_yaml(text, "site.yaml")
+    if not isinstance(source.data, MarkedDict):
+        return False
+    topology = check_shape(expand(source.data).data, source.place).topology
+    if topology is not None:
+        assert validate_submitted(topology) == validate(topology), text
+    return load_text(text).topology is not None
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_random_edits_give_the_result_of_a_complete_load(seed: int) -> None:
-    random, last = Random(seed), reload(SITE, None)
-    assert last.document.findings == ()
+def test_random_edits_give_the_result_of_a_complete_check(seed: int) -> None:
+    random, last = Random(seed), SITE
+    assert load_text(SITE).findings == ()
     for _ in range(12):
-        text = random.choice((edit_endpoints, edit_endpoints, edit_lines))(last.text, random)
-        edited = reload(text, last, random.choice(("site.yaml", "copy.yaml")))
-        if edited.document.topology is not None:
-            assert validate_submitted(edited.document.topology) == validate(edited.document.topology)
-            last = edited
+        text = random.choice((edit_endpoints, edit_endpoints, edit_lines))(last, random)
+        if check_edit(text, last):
+            last = text
 
 
 @pytest.mark.parametrize(
@@ -60,26 +62,15 @@ def test_random_edits_give_the_result_of_a_complete_load(seed: int) -> None:
         {"\n": "\r\n"},
     ],
 )
-def test_an_edit_that_affects_unchanged_text_gives_the_result_of_a_complete_load(
+def test_an_edit_that_affects_unchanged_endpoints_gives_the_result_of_a_complete_check(
     edits: dict[str, str],
 ) -> None:
     text = SITE
     for old, new in edits.items():
         assert old in text
         text = text.replace(old, new)
-    reload(SITE, reload(text, reload(SITE, None)))
-
-
-@pytest.mark.parametrize("block_style", [False, True])
-def test_one_more_vm_needs_a_fraction_of_the_work_and_keeps_the_other_objects(block_style: bool) -> None:
-    old, new = (site_text(count).replace("10.0.1.5/16", "10.0.1.5/24") for count in (201, 202))
-    if block_style:
-        old, new = (yaml.safe_dump(yaml.safe_load(text), sort_keys=False) for text in (old, new))
-    last = reload(old, None)
-    assert len(validate_submitted(last.document.require())) == 1
-    assert calls(lambda: read_again(new, "new.yaml", last)) < calls(lambda: load_text(new)) / 3
-    nodes = reload(new, last).document.require().nodes
-    assert all(nodes[name] is node for name, node in last.document.require().nodes.items())
+    if check_edit(text, SITE):
+        assert check_edit(SITE, text)
 
 
 def test_the_checks_examine_the_same_number_of_nodes_on_a_larger_site() -> None:

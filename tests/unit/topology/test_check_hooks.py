@@ -12,17 +12,18 @@ import pytest
 
 import vswitchctl
 from tests.support.database.clients import acl
+from tests.support.samples.prepared import prepared
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.entity_changes import node_change, refuse_invalid_change
-from vswitchctl.topology.change_set import policy_change_set
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.validate import all_checks, validate, validate_edit
+from vswitchctl.topology.validate import all_checks, validate
 
 NODE = {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "web"}}}
 SITE = Topology.model_validate(
@@ -68,20 +69,22 @@ def test_a_new_check_applies_to_files_policies_and_nodes(monkeypatch: pytest.Mon
 
     checks = replace(all_checks(), policy=(*all_checks().policy, reserved_names))
     monkeypatch.setattr(import_module("vswitchctl.topology.validate"), "all_checks", lambda: checks)
-    change = policy_change_set(SITE, acl("reserved", 80))
-    for findings in (validate(change.applied(SITE)), validate_edit(change.applied(SITE), SITE)):
-        assert "the name is reserved" in [finding.message for finding in findings]
-    with pytest.raises(InvalidTopology, match="the name is reserved"):
-        refuse_invalid_change(STORED, change)
-    with pytest.raises(InvalidTopology, match="the name is reserved"):
-        node_change(STORED, "reserved", NodeDocument.model_validate({"node": NODE}))
+    change = acl("reserved", 80)
+    assert "the name is reserved" in [finding.message for finding in validate(change.applied(SITE))]
+    for request in (
+        DocumentRequest(TopologyDocument(topology=change.applied(SITE))),
+        PolicyRequest("site", change),
+        NodeRequest("site", "reserved", NodeDocument.model_validate({"node": NODE})),
+    ):
+        with pytest.raises(InvalidTopology, match="the name is reserved"):
+            prepared(request, STORED)
 
 
 def test_a_single_acl_cannot_deny_a_routed_peer_that_has_no_address() -> None:
     rule = Rule.model_validate({"direction": "in", "action": "deny", "from": {"interface": "web1:eth0"}})
-    change = policy_change_set(SITE, PolicyChange("acls", "db", (rule,)))
+    change = PolicyChange("acls", "db", (rule,))
     with pytest.raises(InvalidTopology, match="cannot match routed packets"):
-        refuse_invalid_change(STORED, change)
+        prepared(PolicyRequest("site", change), STORED)
     # An earlier release may have stored such a rule. The rule must not block changes to other ACLs.
     stored = Stored(change.applied(SITE), 2, {})
-    refuse_invalid_change(stored, policy_change_set(stored.topology, acl("other", 80)))
+    prepared(PolicyRequest("site", acl("other", 80)), stored)

@@ -130,7 +130,7 @@ def test_one_changed_rule_is_read_alone(monkeypatch: pytest.MonkeyPatch) -> None
     other = text[:acls] + text[acls:].replace("action: allow", "action: deny", 1)
     assert last.document.findings == ()
     whole = load_text(other, "yaml", "t.yaml")
-    monkeypatch.setattr(edited_file, "load_text", None)  # it is not called
+    monkeypatch.setattr(edited_file, "load_yaml", None)  # it is not called
     found = read_again(other, "t.yaml", last)
     assert found == whole != last.document
     assert found.topology is not None and last.document.topology is not None

@@ -12,28 +12,29 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.support.samples.prepared import errors_of
 from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
-from vswitchctl.planning.entity_changes import refuse_invalid_change
-from vswitchctl.topology.change_set import (
-    policy_change_set,
-)
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest, PolicyRequest
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
-from vswitchctl.topology.validate import all_checks, validate, validate_edit, validate_submitted
+from vswitchctl.topology.validate import all_checks, validate, validate_submitted
 
 
 def errors_alone(topology: Topology, change: PolicyChange, **sources: str) -> list[Finding]:
-    try:
-        refuse_invalid_change(Stored(topology, 1, {}, sources), policy_change_set(topology, change))
-    except InvalidTopology as error:
-        return [finding for finding in error.findings if isinstance(finding, Finding)]
-    return []
+    return errors_of(PolicyRequest(topology.name, change), Stored(topology, 1, {}, sources))
+
+
+def validate_edit(edited: Topology, known: Topology | None) -> tuple[Finding, ...]:
+    return tuple(
+        errors_of(DocumentRequest(TopologyDocument(topology=edited)), known and Stored(known, 1, {}))
+    )
 
 
 def rules(*dicts: dict[str, Any]) -> tuple[Rule, ...]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.samples.prepared import prepared
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.errors import InvalidTopology
@@ -18,7 +19,7 @@ from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import MemberNodes, with_members
 
@@ -104,7 +105,9 @@ def test_a_declared_interface_is_refused(network: str, mac: str, use: str) -> No
     assert expected in errors(with_node("vm, domain: new", mac, f"network: {network}"))
     node = {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": network, "mac": mac}}}
     with pytest.raises(InvalidTopology, match=expected):
-        node_change(site(), "new", NodeDocument.model_validate({"node": node}))
+        prepared(
+            NodeRequest(site().topology.name, "new", NodeDocument.model_validate({"node": node})), site()
+        )
 
 
 def test_every_mac_address_in_the_flows_is_refused() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.samples.prepared import prepared
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.row_decoding import sources_of
@@ -15,11 +16,8 @@ from vswitchctl.intent.row_diff import operations
 from vswitchctl.intent.rows import to_part
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.entity_changes import refuse_invalid_change
+from vswitchctl.planning.requests import PolicyRequest
 from vswitchctl.topology import TopologyBuilder, load_text
-from vswitchctl.topology.change_set import (
-    policy_change_set,
-)
 from vswitchctl.topology.loading.marked_data import Place, place_in
 from vswitchctl.topology.loading.policy_file import load_entry
 
@@ -171,7 +169,7 @@ def test_a_finding_about_a_rule_of_an_acl_that_is_put_in_place_has_its_line() ->
         update={"group": "none"})})  # fmt: skip
     change = PolicyChange("acls", "web", (rules.acls["web"][1], missing), "new.yaml:1", (2, 7))
     with pytest.raises(InvalidTopology) as refused:
-        refuse_invalid_change(known, policy_change_set(known.topology, change))
+        prepared(PolicyRequest(known.topology.name, change), known)
     (finding,) = refused.value.findings
     assert (finding.file, finding.line) == ("new.yaml", 7)  # type: ignore[attr-defined]
 

@@ -110,7 +110,7 @@ def test_an_edited_short_file_is_read_as_a_new_file_is(seed: int) -> None:
 
 def test_an_edit_of_an_acl_does_not_expand_the_file_again(monkeypatch: pytest.MonkeyPatch) -> None:
     last = ReadFile("s.yaml", SHORT_SITE, load_text(SHORT_SITE, "yaml", "s.yaml"))
-    monkeypatch.delattr(edited_file, "load_text")
+    monkeypatch.delattr(edited_file, "load_yaml")
     text = SHORT_SITE.replace(*EDITS[0])
     assert read_again(text, "s.yaml", last).sources["nodes/br-hv1"] == f"s.yaml:{line_of(text, 'hosts: all')}"
 

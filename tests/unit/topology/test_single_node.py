@@ -8,21 +8,20 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.support.samples.prepared import prepared
 from tests.support.simulation.policies import document
-from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.history import apply_patch, document_of, form_of, forms_of, undo_patch
 from vswitchctl.model.document.node_change import NodeDocument, links_at
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Link, Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.planning.requests import DocumentRequest, NodeRequest
 from vswitchctl.topology.change_set import (
     ChangeSet,
     node_change_set,
 )
-from vswitchctl.topology.single_node import node_issues
-from vswitchctl.topology.validate import validate
+from vswitchctl.topology.validate import edit_errors, validate
 
 
 def changes(random: Random, topology: Topology) -> list[ChangeSet]:
@@ -61,10 +60,8 @@ def test_alone_it_is_refused_exactly_where_the_whole_would_be(seed: int) -> None
     topology = document(random)
     for change in changes(random, topology):
         whole = {f.message for f in validate(change.applied(topology)) if f.severity == "error"}
-        alone = {
-            issue.message
-            for issue in node_issues(topology, change.applied(topology), *change.entities["nodes"])
-        }
+        assert edit_errors(topology, None) == ((), ())
+        alone = {issue.message for issue in edit_errors(change.applied(topology), topology)[0]}
         assert bool(alone) == bool(whole), (change, whole, alone)
         assert not whole or alone & whole
 
@@ -95,7 +92,7 @@ def site(*nodes: str) -> Topology:
         }
     )
     for name in nodes:
-        topology = node_change(Stored(topology, 1, {}), name, guest("auto")).applied(topology)
+        topology = prepared(NodeRequest("site", name, guest("auto")), Stored(topology, 1, {})).topology
     return topology
 
 
@@ -113,12 +110,12 @@ def test_an_address_that_was_chosen_is_not_taken_over() -> None:
         InvalidTopology,
         match="is already assigned automatically to endpoint 'one:eth0'; choose another address",
     ):
-        node_change(stored, "other", guest(address))
+        prepared(NodeRequest("site", "other", guest(address)), stored)
 
 
 def test_a_file_that_a_kept_node_does_not_fit_is_refused_with_the_way_out() -> None:
     renamed = site().model_copy(update={"nodes": {"br2": site().nodes["br"]}})
     stored = Stored(site("one"), 1, {}, {"links/br--one:eth0": "one.yaml:3"})
     with pytest.raises(InvalidTopology, match=r"one.yaml:3: .* unknown node 'br'.* Or remove the node"):
-        check(TopologyDocument(topology=renamed), stored)
-    check(TopologyDocument(topology=renamed, exact=True), stored)
+        prepared(DocumentRequest(TopologyDocument(topology=renamed)), stored)
+    prepared(DocumentRequest(TopologyDocument(topology=renamed, exact=True)), stored)

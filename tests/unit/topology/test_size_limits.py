@@ -21,8 +21,8 @@ from tests.support.samples.costly_files import (
     subnets,
     with_nat,
 )
+from tests.support.samples.prepared import prepared
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.health_checks.checks import MAX_CHECKED_TARGETS
 from vswitchctl.features.nat.flow_budget import MAX_FORWARD_FLOWS
@@ -30,6 +30,7 @@ from vswitchctl.features.port_security.flow_budget import MAX_ALLOWED_PAIRS
 from vswitchctl.features.routing.flow_budget import MAX_ROUTE_COPIES
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology import load_text
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 
@@ -173,7 +174,7 @@ def test_a_costly_topology_is_refused_with_the_limit(api: Served, cli: CommandLi
 def test_millions_of_flows_are_refused_without_visiting_a_flow_or_a_target() -> None:
     def refuse(document: TopologyDocument) -> None:
         with pytest.raises(InvalidTopology, match=TOO_MANY_FORWARD_FLOWS):
-            check(document)
+            prepared(DocumentRequest(document))
 
     def count_calls(targets: int) -> int:
         document = TopologyDocument(topology=Topology.model_validate(forwarding_all_ports(targets)))
@@ -208,7 +209,11 @@ def test_the_counted_flows_are_the_flows_that_are_compiled(port: str, targets: i
 
 def store_unchecked(api: Served, data: Data) -> None:
     """Store a topology as a release without the limits did."""
-    api.service.apply(TopologyDocument(topology=with_chosen_addresses(Topology.model_validate(data))))
+    api.service.apply(
+        DocumentRequest(
+            TopologyDocument(topology=with_chosen_addresses(Topology.model_validate(data))), is_checked=False
+        )
+    )
 
 
 def test_a_node_cannot_multiply_the_flows_of_forwards(api: Served) -> None:

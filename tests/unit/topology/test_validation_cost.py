@@ -15,7 +15,7 @@ from tests.support.call_counts import MOST, calls
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import Finding, validate
-from vswitchctl.topology.validate import validate_edit
+from vswitchctl.topology.validate import edit_errors
 
 
 def topology(shape: str, endpoints: int) -> Topology:
@@ -86,6 +86,10 @@ def topology(shape: str, endpoints: int) -> Topology:
             for first in range(0, networks, size)
         }
     return Topology.model_validate({**document, "links": links})
+
+
+def validate_edit(edited: Topology, known: Topology | None) -> tuple[Any, ...]:
+    return edit_errors(edited, known)[0]
 
 
 def work(shape: str, endpoints: int, check: Callable[..., tuple[Finding, ...]] = validate) -> int:

@@ -9,7 +9,6 @@ from fastapi import Path, Query, Request, Response
 from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, MAX_GENERATION, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.topology_validation import check, known
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, CreateDep
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.operations import OperationView
@@ -83,9 +82,6 @@ async def rollback(topology: str, generation: RollbackTarget, write: CreateDep) 
     """
 
     def start() -> OperationView:
-        host, expected = write.host, write.expected(topology)
-        document = host.inventory.past(topology, generation)
-        check(document, known(host, topology), lambda: [document.topology])
-        return host.writer.rollback(topology, generation, expected_generation=expected)
+        return write.host.writer.rollback(topology, generation, expected_generation=write.expected(topology))
 
     return await write.answer(start)

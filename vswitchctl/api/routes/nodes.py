@@ -1,7 +1,4 @@
-"""API routes that read, add, change or remove one node (a namespace or VM) of a topology.
-
-The daemon processes only that node and its links, instead of applying the whole topology again.
-"""
+"""API routes that read, add, change or remove one node (a namespace or VM) of a topology."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.peer_plans import ChangeRequest
+from vswitchctl.api.peer_plans import PlanRequest
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
@@ -25,7 +22,7 @@ from vswitchctl.model.topology import EndpointNode, Name
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
-from vswitchctl.planning.entity_changes import planned_document
+from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("nodes", "/topologies/{topology}/nodes")
@@ -66,11 +63,8 @@ async def put_node(
     """
 
     def start() -> OperationView:
-        create = write.condition.absent
-        expected = write.expected(topology) or None
-        return write.host.writer.change_node(
-            topology, name, document, source, expected_generation=expected, create=create
-        )
+        asked = NodeRequest(topology, name, document, source, create=write.condition.absent)
+        return write.host.writer.apply(asked, expected_generation=write.expected_for_entity(topology))
 
     return await write.answer(start)
 
@@ -80,8 +74,8 @@ async def delete_node(topology: str, name: str, write: ChangeDep) -> Response:
     """Remove a namespace or VM with its links. The request fails if another object refers to the node."""
 
     def start() -> OperationView:
-        expected = write.expected(topology)
-        return write.host.writer.change_node(topology, name, None, expected_generation=expected)
+        asked = NodeRequest(topology, name, None)
+        return write.host.writer.apply(asked, expected_generation=write.expected(topology))
 
     return await write.answer(start)
 
@@ -101,8 +95,6 @@ def plan_delete(request: Request, topology: str, name: str, host: HostDep) -> Pl
 
 
 def _plan(request: Request, host: Host, topology: str, name: str, document: NodeDocument | None) -> PlanView:
-    stored = host.inventory.stored(topology)
-    topology_document = planned_document(stored, name, document)
-    plan_locally = partial(host.planner.plan, topology_document)
-    change = ChangeRequest(lambda: host.planner.propose(topology_document))
-    return planned(request, stored.hosts, own=plan_locally, body=document, change=change)
+    hosts, asked = host.inventory.stored(topology).hosts, NodeRequest(topology, name, document)
+    change = PlanRequest(lambda: host.planner.propose(asked))
+    return planned(request, hosts, own=partial(host.planner.plan, asked), body=document, change=change)

@@ -11,11 +11,12 @@ from fastapi import Query, Response
 
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep, Write
-from vswitchctl.errors import Outdated, UserError
+from vswitchctl.errors import UserError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Name
 from vswitchctl.model.views.operations import OperationView
+from vswitchctl.planning.requests import PolicyRequest
 
 router = noun_router("acls", "/topologies/{topology}")
 
@@ -101,33 +102,8 @@ def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
 
 
 async def _apply_policy_change(write: Write, topology: str, change: PolicyChange) -> Response:
-    writer = write.host.writer
-
     def start() -> OperationView:
-        if write.condition.absent:
-            return _create_policy_object(write, topology, change)
-        return writer.change_policy(topology, change, expected_generation=write.expected(topology))
+        asked = PolicyRequest(topology, change, create=write.condition.absent)
+        return write.host.writer.apply(asked, expected_generation=write.expected_for_entity(topology))
 
     return await write.answer(start)
-
-
-def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> OperationView:
-    """Create an ACL, or a group of endpoints or addresses for use in ACL rules.
-
-    If the name is already in use, raise Outdated (HTTP status 412).
-    """
-    host = write.host
-    while True:
-        stored = host.inventory.stored(topology)
-        if change.name in getattr(stored.topology, change.section):
-            raise Outdated(
-                f"{change.noun} '{change.name}' already exists in topology '{topology}'",
-                "to replace the existing object, send its ETag in an If-Match header and omit If-None-Match",
-            )
-        expected = write.expected(topology) or stored.generation
-        try:
-            return host.writer.change_policy(topology, change, expected_generation=expected)
-        except Outdated:
-            if expected != stored.generation:
-                raise
-            # Another request changed the topology in the meantime, so read the topology again and retry.

@@ -14,11 +14,11 @@ from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.peer_plans import ChangeRequest, PlanBodyDep
+from vswitchctl.api.peer_plans import PlanBodyDep, PlanRequest
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
-from vswitchctl.api.topology_validation import check_on_host, validation
+from vswitchctl.api.topology_validation import document_request, known, validation
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.entities import Draft, ValidationView
@@ -80,10 +80,10 @@ def plan(
     if isinstance(document, ProposedChange):
         plan_change = partial(host.planner.plan_change, document, flows=flows, impact=impact)
         return planned(request, frozenset(), own=plan_change)
-    stored = check_on_host(host, document)
-    plan_locally = partial(host.planner.plan, document, flows=flows, impact=impact)
+    asked, stored = document_request(host, document), known(host, document.topology.name)
+    plan_locally = partial(host.planner.plan, asked, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
-    change = ChangeRequest(lambda: host.planner.propose(document), flows, impact)
+    change = PlanRequest(lambda: host.planner.propose(asked), flows, impact)
     view = planned(request, hosts, own=plan_locally, body=document, change=change)
     findings = tuple(map(str, getattr(request.state, "warnings", ())))
     return view.model_copy(update={"findings": findings}) if findings else view
@@ -138,10 +138,10 @@ async def apply(
                 f"send the PUT request to /api/v1/topologies/{document.topology.name}",
             )
         expected = write.expected(name)
-        check_on_host(write.host, document)
+        asked = document_request(write.host, document)
         file = getattr(request.state, "file", None)
         text = None if file is None else write.host.files.encrypt(name, *file)
-        return write.host.writer.apply(document, expected_generation=expected, confirm=confirm, text=text)
+        return write.host.writer.apply(asked, expected_generation=expected, confirm=confirm, text=text)
 
     return await write.answer(start)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from functools import cache
+from functools import cache, partial
 from typing import Annotated, Any
 
 from fastapi import Query, Response
@@ -12,12 +12,13 @@ from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.http.conditional import MAX_GENERATION
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.api.topology_validation import stored_standalone_nodes
 from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, TopologyText
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.topology_file import TopologyFileView
 from vswitchctl.topology.formats.networkx_io import dump_yaml
-from vswitchctl.topology.load import FORMATS, load_text
+from vswitchctl.topology.load import FORMATS, load_text, load_yaml
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.schema import json_schema_text
 
@@ -37,14 +38,18 @@ def schema() -> Response:
 
 @router.post(":read", operation_id="read_topology_text")
 @access(Role.VIEWER)
-def read(text: TopologyText) -> ReadTopology:
+def read(text: TopologyText, host: HostDep) -> ReadTopology:
     """Parse the text of a topology file.
 
     The reply contains the document that the plan and apply requests accept, and each error and warning with
     its line number.
     """
     suffix = text.file[text.file.rfind(".") :].lower() if "." in text.file else ""
-    document = load_text(text.text.removeprefix("\ufeff"), FORMATS.get(suffix, "yaml"), text.file)
+    content, file_format = text.text.removeprefix("\ufeff"), FORMATS.get(suffix, "yaml")
+    if file_format == "yaml":
+        document = load_yaml(content, text.file, partial(stored_standalone_nodes, host))
+    else:
+        document = load_text(content, file_format, text.file)
     parsed = (
         TopologyDocument(topology=document.topology, sources=document.sources) if document.topology else None
     )

@@ -136,9 +136,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         """
         client = self.ovsdb_connection
         replica = client.idl
-        for _ in range(MAX_ATTEMPTS):
-            while not (replica.in_step and client.is_running):
-                self._wait_for_server()
+        for attempt in range(MAX_ATTEMPTS):
+            # Send nothing after the deadline, because the caller may already have made another change.
+            while not (replica.in_step and client.is_running and time.monotonic() < self._deadline):
+                self._wait_for_server(MAYBE_STORED if attempt else "")
             seqno = replica.change_seqno
             txn = self._attempt()
             status = txn.commit()

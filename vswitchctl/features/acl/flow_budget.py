@@ -8,8 +8,9 @@ from dataclasses import dataclass
 
 from vswitchctl.compiler.flow_limits import BudgetHooks, EntityBudget, FlowLimit, Usage
 from vswitchctl.features.acl.compile_rules import AclSets
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Peer
-from vswitchctl.model.document.placement import placement
+from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.switch import AclRule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
@@ -102,22 +103,34 @@ def check_acl_costs(costs: Iterable[AclCost], place: Callable[[Path], Place]) ->
             )
 
 
-def _measure_acls(topology: Topology) -> Usage:
-    """Return the highest number of ACL flows that any host needs. The topology must be valid.
+def _find_acl_uses(topology: Topology) -> list[tuple[str | None, str]]:
+    """Return a pair (host, ACL) for each copy of an ACL's flows, or [] if no host can exceed the limit.
 
     On each bridge, interfaces share their flows only if they have identical lists of ACLs.
     """
+    most = MAX_ACL_FLOWS // MAX_FLOWS_PER_ACL
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
-    if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
-        return Usage()  # There are too few ACLs to exceed the flow limit, so skip counting.
+    if sum(len(interface.acls) for interface in filtered.values()) <= most:
+        return []
     attached, hosts = wires(topology).attached, placement(topology)
-    uses = {(attached[interface.network].get(end, ""), interface.acls) for end, interface in filtered.items()}
-    costs = {cost.name: cost.flows for cost in acl_costs(topology)}
+    lists = {(attached.get(nic.network, {}).get(end, ""), nic.acls) for end, nic in filtered.items()}
+    uses = [(hosts.get(bridge), name) for bridge, names in sorted(lists) for name in names]
+    return uses if max(Counter(host for host, _ in uses).values()) > most else []
+
+
+_acl_uses = Latest(_find_acl_uses, layout_parts)
+
+
+def _measure_acls(topology: Topology) -> Usage:
+    """Return the highest number of ACL flows that any host needs. The ACLs must be valid."""
+    uses = [(host, name) for host, name in _acl_uses(topology) if name in topology.acls]
+    if not uses:
+        return Usage()
+    costs = {cost.name: cost.flows for cost in acl_costs(topology, {name for _, name in uses})}
     host_flows, acl_flows = Counter[str | None](), Counter[str]()
-    for bridge, names in sorted(uses):
-        for name in names:
-            host_flows[hosts.get(bridge)] += costs[name]
-            acl_flows[name] += costs[name]
+    for host, name in uses:
+        host_flows[host] += costs[name]
+        acl_flows[name] += costs[name]
     return Usage(max(host_flows.values()), ("acls", acl_flows.most_common(1)[0][0]))
 
 

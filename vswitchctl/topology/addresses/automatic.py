@@ -117,10 +117,7 @@ Many topology edits do not change the nodes, so the last result can often be reu
 
 
 def with_chosen_addresses(
-    topology: Topology,
-    former: Topology | None = None,
-    taken: Taken = NONE_TAKEN,
-    only: str | None = None,
+    topology: Topology, former: Topology | None = None, taken: Taken = NONE_TAKEN
 ) -> Topology:
     """Return the topology with addresses assigned to all interfaces that have `ip: auto`.
 
@@ -129,14 +126,9 @@ def with_chosen_addresses(
 
     - `former` is the previous version of the topology. Existing interfaces keep their addresses.
     - `taken` lists additional IP addresses in use. Each is reserved for the MAC address that uses it.
-    - `only` limits the assignment to the node with that name.
     """
     interfaces = topology.endpoints() if _has_automatic_interface_cached(topology.nodes) else {}
-    automatic = {
-        end: interface
-        for end, interface in interfaces.items()
-        if interface.chosen is not None and only in (None, split_end(end)[0])
-    }
+    automatic = {end: interface for end, interface in interfaces.items() if interface.chosen is not None}
     if not automatic:
         return topology
     _check_address_limit(topology, former, automatic)

@@ -1,26 +1,30 @@
-"""Reloads an edited YAML topology file quickly, by parsing as little of the file as possible.
+"""Reload an edited YAML topology file quickly if only its ACLs or only its groups have changed.
 
-If only ACLs or only ACL groups were edited, only the edited ACLs or groups are parsed. After any other edit,
-`unchanged_endpoints.py` skips the unchanged VMs and namespaces. If there is an error, the whole file is
-parsed, so that the error messages do not depend on the previous version of the file.
+After any other edit, and after an error, the whole file is parsed. The error messages therefore do not depend
+on the previous version of the file.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.load import load_text
+from vswitchctl.topology.load import load_yaml
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
 from vswitchctl.topology.loading.model_validation import check_shape
-from vswitchctl.topology.loading.unchanged_endpoints import reload_changed_part
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
-from vswitchctl.topology.validate import check_changed_layout, entity_sources, validate_submitted
+from vswitchctl.topology.validate import (
+    StandaloneNodes,
+    check_changed_layout,
+    entity_sources,
+    validate_submitted,
+)
 
 _TOP_LEVEL_KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
 """Matches the start of a line that contains a top-level YAML key."""
@@ -69,26 +73,27 @@ class _Entries(NamedTuple):
     places: Mapping[str, Place]
 
 
-def read_again(text: str, name: str, last: ReadFile | None) -> Document:
-    """Load a topology from YAML text, reusing the previous result as far as possible.
+def read_again(
+    text: str, name: str, last: ReadFile | None, standalone: StandaloneNodes = lambda _: ()
+) -> Document:
+    """Load a topology from YAML text, reusing the previously loaded file (`last`) as far as possible.
 
-    The result equals the result of `load_text`. `last` is the previously loaded file, which may have another
-    name.
+    The result equals the result of `load_yaml`.
     """
-    is_same_file = last is not None and last.name == name
-    if last is not None and is_same_file and last.text == text:
-        return last.document
-    edited = (
-        _reload_edited_entries(text, last)
-        if last is not None and is_same_file and not last.document.findings
-        else None
-    )
-    if edited is None and last is not None:
-        edited = reload_changed_part(text, name, last.text, last.document)
-    if edited is not None:
-        return edited
-    document = load_text(text, "yaml", name)
-    if document.topology is not None and not document.findings:
+    if last is not None and last.name == name:
+        if last.text == text:
+            return last.document
+        if not last.document.findings and (edited := _reload_edited_entries(text, last)) is not None:
+            return edited
+    is_complete = True
+
+    def find_standalone(topology: Topology) -> Iterable[str]:
+        nonlocal is_complete
+        is_complete = False  # The file has errors if it is taken alone.
+        return standalone(topology)
+
+    document = load_yaml(text, name, find_standalone)
+    if document.topology is not None and is_complete and not document.findings:
         check_changed_layout.accept(with_chosen_addresses(document.topology))
     return document
 

@@ -235,8 +235,7 @@ def test_zones_are_kept_and_no_other_topology_s() -> None:
 def test_zones_are_claimed_on_their_host() -> None:
     topology = lan({"a": [ALLOW]})
     part = to_part(topology, {}, allocate_tags(topology, {}), "hv1", None, {"e0:i": 9, "e1:i": 11})
-    assert Claims.of([part]).zones("hv1") == {("", 9), ("", 11)}
-    assert Claims.of([part]).zones("hv2") == {("hv1", 9), ("hv1", 11)}
+    assert Claims.of([part]).zones() == {("hv1", 9), ("hv1", 11)}
 
 
 def test_a_zone_that_becomes_free_is_given_out_last() -> None:

@@ -18,9 +18,10 @@ from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 from vswitchctl.model.switch_mirrors import MirrorTarget, SwitchMirror
 from vswitchctl.topology import load_text
+from vswitchctl.topology.change_set import node_change_set
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import list_mirrored_interfaces
-from vswitchctl.topology.single_node import node_issues, reduce_to_endpoints
+from vswitchctl.topology.validate import edit_errors
 
 SITE = """
 name: site
@@ -101,10 +102,10 @@ def test_a_bridge_on_the_path_drops_copies_of_forged_tunnel_packets() -> None:
 
 def test_a_change_of_one_node_cannot_break_a_mirror() -> None:
     before = load_text(SITE).require()
-    (issue,) = node_issues(before, reduce_to_endpoints(before, {"web1"}), "ids")
+    (issue,), _ = edit_errors(node_change_set(before, "ids", None).applied(before), before)
     assert "unknown interface 'ids:eth0'" in issue.message
     shared = load_text(SITE.replace(f", {MIRROR}", "").replace("links:", NEIGHBOUR)).require()
-    (issue,) = node_issues(before, shared.model_copy(update={"nodes": shared.nodes | before.nodes}), "spy")
+    (issue,), _ = edit_errors(shared.model_copy(update={"nodes": shared.nodes | before.nodes}), before)
     assert "needs a network of its own" in issue.message
 
 

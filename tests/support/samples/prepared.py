@@ -1,0 +1,35 @@
+"""Prepare a change as the daemon does, but without a database."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from vswitchctl.errors import InvalidTopology
+from vswitchctl.intent.prepared import Basis
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.prepare import prepare
+from vswitchctl.planning.requests import ChangeRequest
+
+
+def basis_of(name: str, stored: Stored | None, **more) -> Basis:
+    """Return what the database would give for a topology. `stored` may include joined NICs."""
+    if stored is None:
+        return Basis(Stored(Topology(name=name), 0, {}), **more)
+    declared = replace(stored, topology=stored.declared, document=None, members=())
+    return Basis(declared, members={name: stored.members}, **more)
+
+
+def prepared(request: ChangeRequest, stored: Stored | None = None, **more) -> Stored:
+    """Return the next generation of a topology, or raise the error that refuses the request."""
+    after = prepare(request, basis_of(request.name, stored, **more)).after
+    return replace(after, generation=after.generation + 1)
+
+
+def errors_of(request: ChangeRequest, stored: Stored | None = None) -> list:
+    """Return the findings for which a request is refused."""
+    try:
+        prepared(request, stored)
+    except InvalidTopology as error:
+        return list(error.findings)
+    return []

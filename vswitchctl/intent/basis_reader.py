@@ -1,0 +1,61 @@
+"""Read the data on which a change depends from the replica of the intent database."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from vswitchctl.intent.connection import IntentIdl
+from vswitchctl.intent.device_claims import Claims
+from vswitchctl.intent.freed_numbers import Freed, read_freed
+from vswitchctl.intent.own_rows import read_members
+from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
+from vswitchctl.intent.rows import Part
+from vswitchctl.intent.tables import CLAIMS, HOST, MEMBER
+from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
+from vswitchctl.model.topology import Topology
+
+
+class BasisReader:
+    """Builds a `Basis` whose unchanged parts are the same objects as before, because caches compare them.
+
+    Callers must hold the connection's lock.
+    """
+
+    def __init__(self, idl: IntentIdl, host: str) -> None:
+        self._idl = idl
+        self._host = host
+        self._claims = Latest(Claims.of, lambda others: (part.parts[CLAIMS] for part in others))
+        self._same_absent = Steady[Stored]()
+        self._same_freed = Steady[tuple[Freed, ...]]()
+        self._same_hosts = Steady[Mapping[str, StoredHost]]()
+        self._members: Mapping[str, tuple[Member, ...]] = {}
+        self._members_version = (0, 0)
+
+    def __call__(
+        self, name: str, stored: Stored | None, rows: Part | None, others: Collection[Part]
+    ) -> Basis:
+        """Return the basis for a topology. `stored` is None if its `rows` are missing or unreadable.
+
+        Raises InvalidTopology if a change would erase a key that only a newer release knows.
+        """
+        tables = self._idl.tables
+        if stored is None and rows is not None:
+            refuse_unknown_keys(rows)
+            stored = numbers_only(rows)
+        # Compare the row count too, because no deletions are reported when the database is replaced.
+        version = self._idl.member_changes, len(tables[MEMBER].rows)
+        if version != self._members_version:
+            self._members, self._members_version = read_members(tables), version
+        hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
+        return Basis(
+            stored or self._same_absent(Stored(Topology(name=name), 0, {})),
+            self._claims(others),
+            self._same_freed(read_freed(tables)),
+            self._members,
+            self._same_hosts(hosts),
+            self._host,
+        )

@@ -1,0 +1,52 @@
+"""Define what the preparation of a change reads from the intent database, and what it gives back.
+
+`planning/prepare.py` prepares a change. The plan and the transaction call it with the same kind of input.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from vswitchctl.intent.device_claims import Claims
+from vswitchctl.intent.freed_numbers import Freed, Owners
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
+from vswitchctl.topology.change_set import ChangeSet
+
+
+@dataclass(frozen=True)
+class Basis:
+    """Everything in the database on which a change of one topology depends."""
+
+    stored: Stored
+    """The topology as its rows describe it, without migrations and joined NICs.
+
+    If no readable version exists, the topology is empty and its generation is 0.
+    """
+    claims: Claims = field(default_factory=Claims)
+    """The devices and numbers of all other topologies."""
+    freed: tuple[Freed, ...] = ()
+    members: Mapping[str, tuple[Member, ...]] = field(default_factory=dict)
+    """The NICs that joined a network through libvirt, by topology name."""
+    hosts: Mapping[str, StoredHost] = field(default_factory=dict)
+    receiver: str = ""
+    """The host that has received the request. It becomes the home of a new topology."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """A valid change with all of its addresses and numbers."""
+
+    after: Stored
+    """The topology to store. It still has the number of the previous generation."""
+    change: ChangeSet
+    kept: tuple[str, ...]
+    """The standalone nodes that stay although the submitted document does not list them."""
+    freed: Owners
+    warnings: tuple[str, ...]
+
+
+Prepare = Callable[[Basis], Prepared]
+"""A pure function that prepares a change, or raises an error that refuses the change."""

@@ -1,0 +1,176 @@
+"""Decide which numbers the objects of a changed topology keep, and which numbers a new object must avoid."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
+from typing import Final, NamedTuple
+
+from vswitchctl.intent.allocation import (
+    NoNumberLeft,
+    allocate_meters,
+    allocate_tags,
+    allocate_vnis,
+    allocate_zones,
+    zone_users,
+)
+from vswitchctl.intent.device_claims import check_claims
+from vswitchctl.intent.freed_numbers import Freed, Number, Owners, describe_network, travelling_numbers
+from vswitchctl.intent.prepared import Basis
+from vswitchctl.memo import Latest
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.object_reuse import LAYOUT_FIELDS
+from vswitchctl.topology.similar_names import list_some
+
+_NOUNS: Final = {"tag": "VLAN tag", "vlan": "VLAN tag", "vni": "VNI"}
+
+
+class Numbers(NamedTuple):
+    """The numbers of a changed topology, the travelling numbers that it frees, and warnings about reuse."""
+
+    tags: Mapping[str, int]
+    zones: Mapping[str, int]
+    meters: Mapping[str, int]
+    vnis: Mapping[str, int]
+    freed: Owners
+    warnings: tuple[Issue, ...]
+
+
+def _allocate_numbers(topology: Topology, home: str, basis: Basis) -> Numbers:
+    """Allocate the numbers of a topology. Raise Conflict if a device or a number is not available."""
+    check_claims(topology, home, basis.claims)
+    before = basis.stored
+    travelling = travelling_numbers(before)
+    freed = [_relevant_part(record, topology.name) for record in basis.freed]
+    held = defaultdict[str, set[int]](set)
+    for kind, value in chain(travelling, *(record.owners for record in freed)):
+        held[kind].add(value)
+    held["zone"].update(nic.zone for nics in basis.members.values() for nic in nics)
+    held["meter"].update(nic.meter for nic in basis.members.get(topology.name, ()))
+    # An object that passes to another tenant is a new owner, although it has the same name.
+    networks = _with_new_tenant(_network_tenants(before.topology), _network_tenants(topology))
+    endpoints = _with_new_tenant(_endpoint_tenants(before.topology), _endpoint_tenants(topology))
+
+    def kept(kind: str, numbers: Mapping[str, int], given_up: set[str]) -> dict[str, int]:
+        held[kind].update(numbers[name] for name in given_up if name in numbers)
+        current = {name: number for name, number in numbers.items() if name not in given_up}
+        return _returning_networks(topology, kind, freed, set(numbers.values())) | current
+
+    claims, moved = basis.claims, _moved_with_shared_zone(before, topology)
+    try:
+        tags = allocate_tags(topology, kept("tag", before.tags, networks), held["tag"])
+        vnis = allocate_vnis(topology, kept("vni", before.vnis, networks), claims.vnis(), held["vni"])
+        zones = allocate_zones(
+            topology, kept("zone", before.zones, endpoints | moved), claims.zones(), held["zone"], home
+        )
+        meters = allocate_meters(topology, kept("meter", before.meters, endpoints), held["meter"])
+    except NoNumberLeft as error:
+        if not travelling and not freed:
+            raise
+        raise NoNumberLeft(error.message, f"{error.remedy}. {_explain_held_numbers(freed)}") from error
+    owners = travelling_numbers(Stored(topology, 0, tags, zones=zones, vnis=vnis))
+    return Numbers(
+        before.tags if tags == before.tags else tags,
+        before.zones if zones == before.zones else zones,
+        before.meters if meters == before.meters else meters,
+        before.vnis if vnis == before.vnis else vnis,
+        {number: owner for number, owner in travelling.items() if owners.get(number) != owner},
+        tuple(dict.fromkeys(_reuse_warnings(topology.name, travelling, owners, freed))),
+    )
+
+
+def _inputs(topology: Topology, home: str, basis: Basis) -> Iterator[object]:
+    before = basis.stored
+    yield from (getattr(version, name) for version in (topology, before.topology) for name in LAYOUT_FIELDS)
+    yield from (before.tags, before.zones, before.meters, before.vnis, None if home == before.home else home)
+    yield from (basis.claims, basis.freed, basis.members)
+
+
+allocate_numbers: Final = Latest(_allocate_numbers, _inputs)
+"""Allocates the numbers of a topology. After an edit of only ACLs or groups, the last result is reused."""
+
+
+def _relevant_part(record: Freed, topology: str) -> Freed:
+    """Leave out the tags of another topology, because each topology has its own."""
+    if record.topology == topology:
+        return record
+    return record._replace(
+        owners={number: owner for number, owner in record.owners.items() if number.kind != "tag"}
+    )
+
+
+def _network_tenants(topology: Topology) -> dict[str, str]:
+    return {name: network.tenant for name, network in topology.networks.items()}
+
+
+def _endpoint_tenants(topology: Topology) -> dict[str, str]:
+    networks = _network_tenants(topology)
+    tenants = {end: networks.get(nic.network, "") for end, nic in index_nodes(topology).interfaces.items()}
+    return tenants | {f"routers/{name}": router.tenant for name, router in topology.routers.items()}
+
+
+def _with_new_tenant(before: Mapping[str, str], after: Mapping[str, str]) -> set[str]:
+    return {name for name, tenant in before.items() if after.get(name, tenant) != tenant}
+
+
+def _moved_with_shared_zone(before: Stored, topology: Topology) -> set[str]:
+    """Return the interfaces that move or become movable, and whose zone another host also uses.
+
+    They give up their zone, so that an interface which has not changed keeps its connections.
+    """
+    hosts, users = dict(zone_users(before.topology)), Counter(before.zones.values())
+    return {
+        user
+        for user, host in zone_users(topology)
+        if hosts.get(user, host) != host and users[before.zones.get(user, 0)] > 1
+    }
+
+
+def _returning_networks(
+    topology: Topology, kind: str, freed: Iterable[Freed], used: set[int]
+) -> dict[str, int]:
+    """Return the old numbers of networks that come back, because the lagging hosts still use them."""
+    owners = defaultdict[int, set[tuple[str, str]]](set)
+    for record in freed:
+        for number, owner in record.owners.items():
+            if number.kind == kind and number.value not in used:
+                owners[number.value].add((record.topology, owner))
+    numbers = {users.pop(): value for value, users in owners.items() if len(users) == 1}
+    keys = {name: (topology.name, describe_network(topology, name)) for name in topology.networks}
+    return {name: numbers[key] for name, key in keys.items() if key in numbers}
+
+
+def _explain_held_numbers(freed: Iterable[Freed]) -> str:
+    text = "A freed number is given out again only in a later change, when all hosts have stopped using it"
+    if hosts := sorted({host for record in freed for host in record.lagging}):
+        return f"{text}. Bring these hosts in sync, or forget them: {list_some(hosts)}"
+    return text
+
+
+def _reuse_warnings(topology: str, before: Owners, after: Owners, freed: Iterable[Freed]) -> Iterator[Issue]:
+    """Warn of each declared number that a host may still use for another network."""
+    acquired = {number: owner for number, owner in after.items() if before.get(number) != owner}
+    for number, owner in acquired.items():
+        if number.kind not in _NOUNS:
+            continue
+        if number in before:
+            yield _reuse_warning(number, owner, before[number], "a host that applies this change late")
+        for record in freed:
+            previous = record.owners.get(number)
+            if previous is not None and (record.topology, previous) != (topology, owner):
+                previous += f" in topology '{record.topology}'"
+                yield _reuse_warning(number, owner, previous, f"a lagging host ({list_some(record.lagging)})")
+
+
+def _reuse_warning(number: Number, owner: str, previous: str, host: str) -> Issue:
+    noun = _NOUNS[number.kind]
+    return Issue(
+        (),
+        f"{owner} gets the {noun} {number.value}, which {host} may still use for {previous}. "
+        "Until that host catches up, packets can pass between the two networks",
+        f"choose another {noun}, or reuse this one only after all hosts have applied its removal",
+    )

@@ -1,0 +1,144 @@
+"""Turn a request into the topology that is stored: merge it, assign addresses, validate it, allocate numbers.
+
+Every change takes this path. A plan shows the result of `prepare`, and the transaction stores it. After a
+conflict with another client, the transaction calls `prepare` again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from functools import partial
+from itertools import chain
+
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity_errors, limit_errors
+from vswitchctl.errors import InvalidTopology
+from vswitchctl.feature import load_hooks
+from vswitchctl.intent.allocation import allocate_rules
+from vswitchctl.intent.prepared import Basis, Prepared
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.change_findings import locate
+from vswitchctl.planning.feature_hooks import PlanHooks
+from vswitchctl.planning.numbering import allocate_numbers
+from vswitchctl.planning.older_hosts import refuse_new_keys
+from vswitchctl.planning.requests import ChangeRequest, Merged
+from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
+from vswitchctl.topology.change_set import ChangeSet, topology_change_set
+from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.document import Finding, sort_findings
+from vswitchctl.topology.loading.marked_data import Place, place_in
+from vswitchctl.topology.members import addresses
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects, shares_layout
+from vswitchctl.topology.validate import (
+    edit_errors,
+    finding_at,
+    issues,
+    new_value_errors,
+    no_address_issue,
+    policy_subject,
+)
+
+
+def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
+    """Return the topology that a request leads to. The function is pure, and examines no host.
+
+    Raises InvalidTopology if the change adds an error. Raises Conflict if the topology needs a device or a
+    number that it cannot have, or a newer release on some host. Also raises the errors of `request.merge`.
+    """
+    stored = basis.stored
+    merged = request.merge(basis)
+    # The size limits come first, because assigning addresses in an oversized topology takes too long.
+    if request.is_checked and not shares_layout(merged.topology, stored.topology):
+        _refuse(
+            limit_errors(merged.topology, merged.sources, partial(_versions, request, stored), LAYOUT_LIMITS)
+        )
+    merged = merged._replace(topology=_assign_addresses(merged, basis))
+    topology, home = merged.topology, stored.home or basis.receiver
+    change = topology_change_set(stored.topology, topology)
+    if merged.node and change == ChangeSet():
+        # An unchanged node stays at its line of the topology file.
+        merged = merged._replace(sources=stored.sources, changed_sources={})
+    stored_errors: tuple[Issue, ...] = ()
+    if request.is_checked:
+        stored_errors = _validate(request, merged, change, stored)
+        _refuse_older_hosts(topology, change, home, basis)
+    numbers = allocate_numbers(topology, home, basis)
+    after = Stored(
+        topology,
+        stored.generation,
+        numbers.tags,
+        merged.sources,
+        numbers.zones,
+        numbers.meters,
+        numbers.vnis,
+        home,
+        places=allocate_rules(topology, stored),
+    )
+    warnings = (issue._replace(severity="warning") for issue in (*stored_errors, *numbers.warnings))
+    return Prepared(
+        after,
+        replace(change, sources=merged.changed_sources),
+        merged.kept,
+        numbers.freed,
+        tuple(str(finding_at(issue, Place("topology"))) for issue in warnings),
+    )
+
+
+def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
+    """Assign the addresses for `ip: auto`, and share all unchanged objects with the stored topology."""
+    topology, before = merged.topology, basis.stored.topology
+    if not shares_layout(topology, before):
+        try:
+            topology = with_chosen_addresses(topology, before, addresses(basis.members.get(before.name, ())))
+        except NoAddressLeft as error:
+            if (
+                merged.node
+            ):  # The node is correct, so the full range is a conflict rather than an error in it.
+                raise
+            raise InvalidTopology((locate(no_address_issue(error), merged),)) from error
+    return reuse_unchanged_objects(topology, before)
+
+
+def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored: Stored) -> tuple[Issue, ...]:
+    """Raise InvalidTopology if the change adds an error, and return the stored errors that remain."""
+    topology, before = merged.topology, stored.topology
+    place, versions = partial(place_in, merged.sources, topology), partial(_versions, request, stored)
+    new, remaining = edit_errors(topology, before if stored.generation else None, change.only_removes)
+    _refuse(locate(issue, merged) for issue in new)
+    is_policy_only = shares_layout(topology, before)
+    if not is_policy_only:
+        _refuse(new_value_errors(topology, place, versions))
+    # Flows can be counted only in a valid topology.
+    if not remaining and not change.only_removes:
+        names = policy_subject(topology, before).acls if is_policy_only else None
+        if too_large := tuple(entity_errors(topology, "acls", names, place)):
+            accepted = set(_oversized_acls(before))
+            _refuse(error for error in too_large if (error.path, error.message) not in accepted)
+        _refuse(limit_errors(topology, merged.sources, versions, POLICY_LIMITS))
+    return remaining
+
+
+def _oversized_acls(stored: Topology) -> Iterator[tuple[str, str]]:
+    if all(issue.severity != "error" for issue in issues(stored)):
+        for error in entity_errors(stored, "acls", None, lambda _: Place("topology")):
+            yield error.path, error.message
+
+
+def _versions(request: ChangeRequest, stored: Stored) -> Iterable[Topology]:
+    """Return the versions whose sizes and values stay acceptable, even if newer rules reject them."""
+    return chain([stored.topology] if stored.generation else [], request.older_versions())
+
+
+def _refuse(errors: Iterable[Finding]) -> None:
+    if findings := sort_findings(errors):
+        raise InvalidTopology(findings)
+
+
+def _refuse_older_hosts(topology: Topology, change: ChangeSet, home: str, basis: Basis) -> None:
+    """Raise Conflict if the release of a host cannot implement the change."""
+    stored = basis.stored if basis.stored.generation else None
+    if not shares_layout(topology, basis.stored.topology):
+        for hooks in load_hooks(PlanHooks).values():
+            hooks.refuse_in_cluster(topology, stored, lambda: basis.hosts)
+    refuse_new_keys(topology, home, lambda: basis.hosts, basis.stored.topology, change)

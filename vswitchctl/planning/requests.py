@@ -1,0 +1,159 @@
+"""The three kinds of request that change a topology: a document, one node, and one ACL or group.
+
+A request only says how it merges with the stored topology. `prepare.py` does the rest for all of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from vswitchctl.errors import NotFound, Outdated, UserError
+from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.write_command import unknown_topology
+from vswitchctl.model.document.node_change import NodeDocument
+from vswitchctl.model.state.intent import PolicyChange, Stored
+from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.topology.change_set import ChangeSet, node_change_set, policy_change_set, source_changes
+from vswitchctl.topology.similar_names import suggest_name
+from vswitchctl.topology.single_node import build_node_change
+from vswitchctl.topology.standalone_nodes import select_node_sources, standalone_nodes, with_standalone_nodes
+
+
+class Merged(NamedTuple):
+    """A request that has been merged with the stored topology, but has not been checked yet."""
+
+    topology: Topology
+    sources: Mapping[str, str]
+    changed_sources: Mapping[str, str]
+    kept: tuple[str, ...] = ()
+    """The standalone nodes that stay although the submitted document does not list them."""
+    node: str = ""
+    """The name of the node, if the request changes a single one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ChangeRequest:
+    """The base class of the requests."""
+
+    older_versions: Callable[[], Iterable[Topology]] = field(default=tuple)
+    """Returns earlier generations, whose values a rollback may restore although newer rules reject them."""
+    is_checked: bool = True
+    """False for an automatic rollback, which must restore its generation whatever the rules say by now."""
+
+    @property
+    def name(self) -> str:
+        """Return the name of the topology."""
+        raise NotImplementedError
+
+    def merge(self, basis: Basis) -> Merged:
+        raise NotImplementedError
+
+
+@dataclass(frozen=True)
+class DocumentRequest(ChangeRequest):
+    """Creates or replaces a whole topology."""
+
+    document: TopologyDocument
+
+    @property
+    def name(self) -> str:
+        return self.document.topology.name
+
+    def merge(self, basis: Basis) -> Merged:
+        topology, sources, stored = self.document.topology, self.document.sources, basis.stored
+        kept = () if self.document.exact else standalone_nodes(topology, stored.topology)
+        if kept:
+            topology = with_standalone_nodes(topology, stored.topology)
+            sources = select_node_sources(frozenset(kept), stored.sources) | sources
+        return Merged(topology, sources, source_changes(sources, stored.sources), kept)
+
+
+@dataclass(frozen=True)
+class _EntityRequest(ChangeRequest):
+    topology: str
+
+    @property
+    def name(self) -> str:
+        return self.topology
+
+    def _existing(self, basis: Basis) -> Stored:
+        if not basis.stored.generation:
+            raise unknown_topology(self.topology)
+        return basis.stored
+
+
+@dataclass(frozen=True)
+class PolicyRequest(_EntityRequest):
+    """Adds, replaces or removes one ACL or group. With `create`, it must not exist yet."""
+
+    change: PolicyChange
+    create: bool = False
+
+    def merge(self, basis: Basis) -> Merged:
+        stored, change = self._existing(basis), self.change
+        exists = change.name in getattr(stored.topology, change.section)
+        if self.create and exists:
+            raise Outdated(
+                f"{change.noun} '{change.name}' already exists in topology '{self.topology}'",
+                "to replace the existing object, send its ETag in an If-Match header and omit If-None-Match",
+            )
+        if change.value is None and not exists:
+            raise NotFound(f"topology '{self.topology}' has no {change.noun} named '{change.name}'", "")
+        return _merge_change(stored, policy_change_set(stored.topology, change))
+
+
+@dataclass(frozen=True)
+class NodeRequest(_EntityRequest):
+    """Adds or replaces one namespace or VM with its links, or removes it if `document` is None."""
+
+    node: str
+    document: NodeDocument | None
+    source: str = ""
+    create: bool = False
+
+    def merge(self, basis: Basis) -> Merged:
+        stored, name = self._existing(basis), self.node
+        topology = stored.topology
+        if self.create and name in topology.nodes:
+            raise Outdated(
+                f"topology '{topology.name}' already has a node '{name}'",
+                "to replace the node, send its ETag in If-Match instead of sending If-None-Match",
+            )
+        if self.document is not None:
+            change = build_node_change(topology, name, self.document, self.source)
+        elif isinstance(topology.nodes.get(name), EndpointNode):
+            change = node_change_set(topology, name, None)
+        else:
+            raise _not_removable(basis, name)
+        return _merge_change(stored, change)._replace(node=name)
+
+
+def _merge_change(stored: Stored, change: ChangeSet) -> Merged:
+    return Merged(change.applied(stored.topology), change.applied_sources(stored.sources), change.sources)
+
+
+def _not_removable(basis: Basis, name: str) -> UserError:
+    topology = basis.stored.topology
+    node = topology.nodes.get(name)
+    if node is None and any(nic.name == name for nic in basis.members.get(topology.name, ())):
+        return UserError(
+            (
+                f"VM '{name}' is not declared in the topology: the VM is connected only because its "
+                "libvirt XML refers to a network of the topology"
+            ),
+            "detach the NIC from the VM with 'virsh detach-interface'",
+        )
+    endpoints = [other for other, declared in topology.nodes.items() if isinstance(declared, EndpointNode)]
+    message = (
+        (
+            f"cannot remove node '{name}' from topology '{topology.name}': its kind is '{node.kind}', and "
+            "this command removes only namespaces and VMs. Delete the node from the topology file, and "
+            "then apply the file"
+        )
+        if node
+        else f"topology '{topology.name}' has no namespace or VM '{name}'"
+    )
+    return NotFound(message, suggest_name(name, endpoints, "choose one of these namespaces and VMs:"))
