@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from tests.support.api.command_line import CommandLine
-from vswitchctl.diagnostics.doctor.site_status import site_status
+from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status
 from vswitchctl.diagnostics.health import monitor
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.problems import group_faults
@@ -199,3 +199,15 @@ def test_apply_hides_the_same_consequences_as_status(api, cli):
     reasons = {problem.reason for problem in group_faults(api.service.health_views)}
     assert len(reasons) == 3
     assert {line.strip() for line in lines if line.startswith("  ")} == reasons
+
+
+@pytest.mark.parametrize("stored_here", [1, 2])
+def test_a_host_that_matches_an_old_generation_is_not_in_sync(stored_here):
+    parts = [
+        PartView(host=host, topology="t", generation=generation, status="in-sync")
+        for host, generation in (("hv1", 2), ("hv3", 1))
+    ]
+    view = site_status([], ["t"], mark_outdated_parts(parts, {"t": stored_here}), [])
+    (problem,) = view.problems
+    assert (view.topologies_in_sync, problem.hosts) == (0, ("hv3",))
+    assert problem.reason.endswith("the host has applied generation 1, but not 2")

@@ -19,7 +19,7 @@ from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.doctor import hosts as host_checks
-from vswitchctl.diagnostics.doctor.site_status import site_status
+from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
@@ -93,6 +93,7 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
     findings = _diagnose(host, peers, stored_hosts, {host.name, *peer_names} - stopped)
     parts = [*host.inventory.parts(), *_parse_successful_replies(part_replies, PartView)] if intent else []
+    parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
     reported = {(part.topology, part.host) for part in parts}
     silent_topologies = {
         name

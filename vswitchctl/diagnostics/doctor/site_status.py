@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import Final
 
 from vswitchctl.diagnostics.health.problems import count_parts, group_faults
@@ -59,6 +59,24 @@ def site_status(
         unchecked=tuple(view for view in health if view.health is Health.UNCHECKED),
         warnings=sum(finding.level == "warning" and not finding.cause for finding in findings),
     )
+
+
+def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int]) -> list[PartView]:
+    """Take `in-sync` away from each host that matches an old generation, because it has missed a change.
+
+    `generations` comes from this host's database, which can itself be behind the other hosts.
+    """
+    newest = Counter(generations)
+    for part in parts:
+        newest[part.topology] = max(newest[part.topology], part.generation)
+
+    def marked(part: PartView) -> PartView:
+        if part.status is not Status.IN_SYNC or part.generation == newest[part.topology]:
+            return part
+        reason = f"the host has applied generation {part.generation}, but not {newest[part.topology]}"
+        return part.model_copy(update={"status": Status.APPLYING, "reason": reason})
+
+    return [marked(part) for part in parts]
 
 
 def _links_of_faulty_vms(

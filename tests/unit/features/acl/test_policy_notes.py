@@ -256,3 +256,20 @@ def test_a_search_that_reaches_its_limit_says_so(monkeypatch: pytest.MonkeyPatch
         == 1
     )
     assert "and 96 more. This rule is redundant, because the earlier rules" in notes["acls.web[100]"]
+
+
+def test_the_editor_can_read_a_file_that_refers_to_a_standalone_node(api) -> None:
+    text = "name: lab\nnetworks: {web: {subnets: 10.1.0.0/24}}\nnodes: {br: {kind: bridge}}\n"
+    api.http.put("/topologies/lab", content=text, headers={"content-type": "application/yaml"})
+    node = {"kind": "namespace", "tenant": "lab", "interfaces": {"eth0": {"network": "web", "ip": "auto"}}}
+    assert api.http.put("/topologies/lab/nodes/single", json={"node": node}).status_code == 202
+    text += """\
+groups: {servers: {members: ['single:eth0']}}
+acls:
+  web:
+    - {direction: in, action: allow, from: {group: servers}}
+    - {direction: in, action: deny, from: {interface: 'single:eth0'}}
+"""
+    read = api.http.post("/topologies:read", json={"text": text, "file": "lab.yaml"}).json()
+    assert read["findings"] == []
+    assert api.http.put("/topologies/lab", json=read["document"]).status_code == 202
