@@ -15,6 +15,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
     VID_PRESENT,
     Action,
+    clear_in_port,
     clone,
     load,
     output,
@@ -28,7 +29,7 @@ from vswitchctl.pipeline.actions import (
 from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
-from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT, Bits
+from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import (
     CLASSIFY,
     MIRROR_FROM,
@@ -66,8 +67,7 @@ def _copy(target: MirrorTarget) -> Action:
     The copy loses its ingress port, because `output` skips that port (ovs-actions(7)) and the sensor may be
     behind it. The copy uses the default queue, so that it does not consume the sender's guaranteed rate.
     """
-    clear_in_port = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
-    return clone(clear_in_port, set_queue(0), load(NETWORK, target.tag), *_send(target.ofport))
+    return clone(clear_in_port(), set_queue(0), load(NETWORK, target.tag), *_send(target.ofport))
 
 
 def _send(ofport: int) -> list[Action]:

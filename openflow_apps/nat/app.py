@@ -38,6 +38,7 @@ from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS
 from vswitchctl.model.switch import ForwardNat, NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
+    clear_in_port,
     load,
     nat,
     set_field,
@@ -47,7 +48,7 @@ from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.punt import Answer, Opcode
-from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, ROUTER, Bits
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, ROUTER
 from vswitchctl.pipeline.tables import (
     CT_TO,
     L2_LOOKUP,
@@ -126,13 +127,12 @@ _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
-_CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _TO_NEXT_HOP = {
     after: Template(
         NAT_OUT_DONE,
         ANY,
         {NETWORK: Var("network"), f.ETH_DST: Var("mac")},
-        [set_field(f.ETH_SRC, Var("gateway")), set_field(f.ETH_DST, Var("onward")), _CLEAR_IN_PORT],
+        [set_field(f.ETH_SRC, Var("gateway")), set_field(f.ETH_DST, Var("onward")), clear_in_port()],
         goto=after,
     )
     for after in (NEXT_HOP, CT_TO)
@@ -226,7 +226,7 @@ def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
         match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
         mac = _translating_host_mac(router, address, length)
         if mac:
-            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), _CLEAR_IN_PORT]
+            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), clear_in_port()]
             yield flow(NAT_OUT_DONE, TO_OUTER, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(NAT_OUT_DONE, TO_OUTER, match, [load(ROUTER, router.outer)], ROUTE, cookie=mark)
@@ -248,7 +248,7 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
         )
         # If a different host performs NAT for the destination address, relay the packet to that host.
         if mac and router.hops:
-            to_uplink = load(OUT_PORT, router.hops[0].ofport), _CLEAR_IN_PORT
+            to_uplink = load(OUT_PORT, router.hops[0].ofport), clear_in_port()
             onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *to_uplink]
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:

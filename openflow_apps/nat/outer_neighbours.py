@@ -16,7 +16,7 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, RoutedNetwork, Switch, SwitchNat, SwitchRouter
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import copy_spec, load, load_spec, move, resubmit, set_field
+from vswitchctl.pipeline.actions import clear_in_port, copy_spec, load, load_spec, move, resubmit, set_field
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.ip import ETHERNET
@@ -29,7 +29,6 @@ from vswitchctl.pipeline.registers import (
     NEXT_HOP_WORDS,
     OUT_PORT,
     ROUTED_FROM,
-    Bits,
 )
 from vswitchctl.pipeline.tables import (
     CT_TO,
@@ -64,7 +63,6 @@ KNOWN = 100
 """The priority of the flows that forward a packet after the ARP cache lookup (table outer_known)."""
 
 _GATEWAY_ADDRESS, _NEIGHBOUR_ADDRESS = GATEWAY_WORDS[0], NEXT_HOP_WORDS[0]
-_CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _REQUEST = tenant_punt(Opcode.OUTER_NEIGHBOUR, OUTER_KNOWN)
 
 # Also learn the neighbour's switch port, because normal MAC learning ignores frames to a gateway.
@@ -82,7 +80,7 @@ _DECLARED = Template(
     [
         set_field(f.ETH_SRC, Var("gateway")),
         set_field(f.ETH_DST, Var("mac")),
-        _CLEAR_IN_PORT,
+        clear_in_port(),
         load(OUT_PORT, 0),
     ],
     goto=L2_LOOKUP,
@@ -169,7 +167,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
     mark = cookie(nat.owner)
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
-        to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
+        to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), clear_in_port()]
         # Skip the ARP cache lookup for packets that are addressed to the next hop itself.
         for route in router.routes:
             address, length = route.prefix

@@ -24,7 +24,15 @@ from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, NextHopProbe, RoutedNetwork, Switch, SwitchRouter
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, check_pkt_larger, dec_ttl, load, move, set_field
+from vswitchctl.pipeline.actions import (
+    Action,
+    check_pkt_larger,
+    clear_in_port,
+    dec_ttl,
+    load,
+    move,
+    set_field,
+)
 from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
@@ -39,7 +47,6 @@ from vswitchctl.pipeline.registers import (
     ROUTER,
     SCRATCH,
     TOO_LARGE,
-    Bits,
 )
 from vswitchctl.pipeline.tables import (
     ACL_SET_TO,
@@ -87,7 +94,6 @@ MARTIANS = (
 See RFC 1812 section 5.3.7, RFC 3927 section 2.7, and RFC 4291 sections 2.5.2, 2.5.3, 2.5.6 and 2.7.
 """
 
-_INGRESS = Bits(f.IN_PORT, 0, 32, "in_port")
 _IP = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
 _SRC = {4: f.IPV4_SRC, 6: f.IPV6_SRC}
 _DST = {4: f.IPV4_DST, 6: f.IPV6_DST}
@@ -95,8 +101,7 @@ _BITS = {4: 32, 6: 128}
 _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_CODE: 0}
 
 # Clear in_port, because Open vSwitch otherwise refuses to send a packet back through its ingress port.
-_CLEAR_IN_PORT = load(_INGRESS, 0)
-_RETURN_TO_SENDER = [move(f.IN_PORT, OUT_PORT), _CLEAR_IN_PORT]
+_RETURN_TO_SENDER = [move(f.IN_PORT, OUT_PORT), clear_in_port()]
 
 _ARP_REPLY = [
     move(f.ETH_SRC, f.ETH_DST),
@@ -304,7 +309,7 @@ def _enter_network(tag: int, gateway: int) -> list[Action]:
 
     The actions decrement the TTL, and set the source MAC address to `gateway`.
     """
-    return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), _CLEAR_IN_PORT]
+    return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), clear_in_port()]
 
 
 def _route_flows(

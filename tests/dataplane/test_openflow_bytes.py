@@ -125,7 +125,7 @@ ACTIONS: dict[str, list[Action]] = {
     "output": [act.output(3), act.in_port(), act.output_reg(OUT_PORT)],
     "vlan": [act.push_vlan(), act.set_vlan(5), act.output(4), act.pop_vlan()],
     "whole addresses": [act.move(f.ETH_SRC, f.ETH_DST), act.move(f.TUN_SRC, f.TUN_DST)],
-    "from no port": [act.load(Bits(f.IN_PORT, 0, 32, "in_port"), 0), act.output(3)],
+    "from no port": [act.clear_in_port(), act.output(3)],
     "swap MACs": [
         *(act.move(f.ETH_SRC, SCRATCH), act.move(f.ETH_DST, f.ETH_SRC), act.move(SCRATCH, f.ETH_DST))
     ],

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from vswitchctl.errors import InternalError
-from vswitchctl.pipeline.fields import VLAN_VID, Field
+from vswitchctl.pipeline.fields import IN_PORT_NXM, VLAN_VID, Field
 from vswitchctl.pipeline.layout import Number, Part, Var, number
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.tables import Table
@@ -29,6 +29,7 @@ __all__ = [
     "Target",
     "apart",
     "check_pkt_larger",
+    "clear_in_port",
     "clone",
     "conjunction",
     "controller",
@@ -216,6 +217,16 @@ def output(port: int | Var) -> Action:
 def in_port() -> Action:
     """Send the packet back through its ingress port, which a normal output action would skip."""
     return output(OFPP_IN_PORT)
+
+
+def clear_in_port() -> Action:
+    """Set the ingress port to 0, so that an output action can send the packet back through that port.
+
+    The action writes the 16-bit field. For OpenFlow 1.5, Open vSwitch dumps every load as a Set-Field action,
+    and ovs-ofctl refuses a Set-Field of the 32-bit field (encode_SET_FIELD and decode_ofpat_set_field in
+    lib/ofp-actions.c).
+    """
+    return load(Bits(IN_PORT_NXM, 0, 16, "in_port"), 0)
 
 
 def output_reg(bits: Bits) -> Action:

@@ -8,7 +8,7 @@ lib/nx-match.c). If a match is sent in that order, a flow dump returns the same 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 __all__ = [
     "ARP_OP",
@@ -255,6 +255,8 @@ def _declare_field(
 
 CONJ_ID = _declare_field("conj_id", NXM, 37, 4, maskable=False)
 IN_PORT = _declare_field("in_port", OXM, 0, 4, maskable=False)
+IN_PORT_NXM = replace(IN_PORT, header=OF << 16 | 2, action_header=OF << 16 | 2, bits=16)
+"""The 16-bit form of in_port (NXM_OF_IN_PORT). Only `actions.clear_in_port` uses it."""
 ETH_SRC = _declare_field("dl_src", OXM, 4, 6, nxm=(OF, 2))
 ETH_DST = _declare_field("dl_dst", OXM, 3, 6, nxm=(OF, 1))
 GROUP_BIT = 0x010000000000
@@ -329,6 +331,8 @@ CT_TP_DST = _declare_field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
 METADATA = _declare_field("metadata", OXM, 2, 8)
 
 BY_HEADER: dict[int, Field] = {
-    header & ~0x1FF: field for field in FIELDS.values() for header in (field.header, field.action_header)
+    header & ~0x1FF: field
+    for field in (*FIELDS.values(), IN_PORT_NXM)
+    for header in (field.header, field.action_header)
 }
 """A mapping from OXM header to match field. The keys have the mask flag and the length set to 0."""

@@ -65,6 +65,7 @@ def test_matches(match: Match, text: str) -> None:
         ([act.drop()], "drop"),
         ([act.load(LEARN, 1)], "load:0x1->reg2[0]"),
         ([act.move(f.IN_PORT, OUT_PORT)], "move:in_port_oxm[]->reg1[]"),
+        ([act.clear_in_port()], "load:0x0->in_port[]"),
         ([act.output(3), act.in_port()], "output:3,in_port"),
         ([act.output_reg(OUT_PORT)], "output:reg1[]"),
         (
