@@ -13,6 +13,7 @@ from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, TransactionCallback
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.saved_conflicts import drop_conflicting_topologies
 from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.intent.tables import CLUSTER_RECORD
 from vswitchctl.time_scale import scaled
@@ -163,6 +164,7 @@ class IntentClient:
                     idl.preload_row(idl.tables[table], uuid, columns)
             idl.unread = True
             try:
+                drop_conflicting_topologies(self._replica, self.host)
                 self._replica.intent()
             except InvalidTopology:
                 for table in idl.tables.values():

@@ -2,13 +2,17 @@
 
 The copy is an SQLite file. A change rewrites only the changed rows, and a power cut cannot leave half of a
 change in the file.
+
+A topology whose latest change awaits confirmation is *held*: the file keeps the rows that it had before the
+change. If that change disconnects the host from the database, a reboot must not apply the change again.
 """
 
 from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Iterable, Iterator, Set
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -24,9 +28,10 @@ from vswitchctl.intent.tables import (
     HOST,
     NON_INTENT_TABLES,
     TOPOLOGY,
+    Table,
 )
 
-OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST}
+OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST, CONFIRMATION}
 """The tables that are not saved.
 
 A saved API token could have been revoked, and a failure from before the boot says nothing about a tunnel.
@@ -45,6 +50,7 @@ class ChangedRow(NamedTuple):
 class RowChanges(NamedTuple):
     rows: list[ChangedRow]
     replaces_all: bool
+    held: Set[str]
 
 
 class UnsavedRows:
@@ -53,6 +59,7 @@ class UnsavedRows:
     def __init__(self) -> None:
         self._changed: dict[tuple[str, UUID], set[str] | None] | None = None
         """The changed columns of each row. The attribute is None if all rows must be saved."""
+        self._held: Set[str] = frozenset()
 
     @property
     def exist(self) -> bool:
@@ -68,15 +75,13 @@ class UnsavedRows:
         self._changed = None
 
     def take(self, tables: Any) -> RowChanges | None:
-        """Return the rows to save now, or None.
-
-        A change that awaits confirmation is not saved. If that change disconnects the host from the
-        database, a reboot must not apply the change again.
-        """
-        names = {row.name for row in tables[TOPOLOGY.name].rows.values()}
-        if not self.exist or any(row.topology in names for row in tables[CONFIRMATION].rows.values()):
+        """Return the rows to save now, or None."""
+        if not self.exist:
             return None
-        changed, self._changed = self._changed, {}
+        held = _held_topologies(tables)
+        # The file has missed the changes of a topology that is no longer held, so all rows are written again.
+        changed = self._changed if self._held <= held else None
+        self._changed, self._held = {}, held
         if changed is None:
             rows = [
                 ChangedRow(table, uuid, snapshot_row(row))
@@ -89,7 +94,22 @@ class UnsavedRows:
                 for (table, uuid), columns in changed.items()
                 for row in [tables[table].rows.get(uuid)]
             ]
-        return RowChanges(rows, replaces_all=changed is None)
+        return RowChanges(rows, replaces_all=changed is None, held=held)
+
+
+def _held_topologies(tables: Any) -> set[str]:
+    """Return the names of the topologies whose latest change awaits confirmation.
+
+    Older releases leave stale rows in table Confirmation, so the generation must match. If the change has
+    removed this host from the topology, the replica lacks the generation, and the deadline decides instead.
+    """
+    generations = {row.name: row.generation for row in tables[TOPOLOGY.name].rows.values()}
+    return {
+        row.topology
+        for row in tables[CONFIRMATION].rows.values()
+        if generations.get(row.topology) == row.generation
+        or (row.topology not in generations and row.until / 1000 > time.time())
+    }
 
 
 class RowFile:
@@ -128,10 +148,17 @@ class RowFile:
         with closing(sqlite3.connect(self.path)) as database, database:
             database.execute("BEGIN")
             if changes.replaces_all:
-                database.execute("DROP TABLE IF EXISTS saved")
-                database.execute("CREATE TABLE saved (tbl, uuid, columns, PRIMARY KEY (tbl, uuid))")
+                database.execute(
+                    "CREATE TABLE IF NOT EXISTS saved (tbl, uuid, columns, PRIMARY KEY (tbl, uuid))"
+                )
+            kept = _rows_of_topologies(database, changes.held)
+            if changes.replaces_all:
+                outdated = set(database.execute("SELECT tbl, uuid FROM saved")) - kept
+                database.executemany("DELETE FROM saved WHERE tbl = ? AND uuid = ?", outdated)
             for table, uuid, snapshot, names in changes.rows:
                 key = table, str(uuid)
+                if key in kept:
+                    continue
                 if snapshot is None:
                     database.execute("DELETE FROM saved WHERE tbl = ? AND uuid = ?", key)
                     continue
@@ -141,6 +168,9 @@ class RowFile:
                     else "UPDATE saved SET columns = json_patch(columns, ?) WHERE tbl = ? AND uuid = ?"
                 )
                 database.execute(statement, (json.dumps(snapshot_to_json(snapshot, names)), *key))
+            # The other new rows of a held topology may stay, because no saved topology refers to them.
+            added = {(TOPOLOGY.name, uuid) for uuid in _topology_uuids(database, changes.held)} - kept
+            database.executemany("DELETE FROM saved WHERE tbl = ? AND uuid = ?", added)
 
     @contextmanager
     def _errors(self, verb: str) -> Iterator[None]:
@@ -151,3 +181,28 @@ class RowFile:
                 f"cannot {verb} the saved topologies in {self.path}: {error}",
                 "check the disk and its free space. The daemon writes the file again from the database",
             ) from error
+
+
+def _topology_uuids(database: sqlite3.Connection, names: Set[str]) -> list[str]:
+    query = "SELECT uuid FROM saved WHERE tbl = ? AND json_extract(columns, '$.name') = ?"
+    return [uuid for name in names for (uuid,) in database.execute(query, (TOPOLOGY.name, name))]
+
+
+def _rows_of_topologies(database: sqlite3.Connection, names: Set[str]) -> set[tuple[str, str]]:
+    """Return the table and the UUID of each saved row of the named topologies.
+
+    The function follows references, because the column `scope` is empty in the rows of older releases.
+    """
+
+    def walk(table: Table, uuid: str) -> Iterator[tuple[str, str]]:
+        yield table.name, uuid
+        query = "SELECT columns FROM saved WHERE tbl = ? AND uuid = ?"
+        row = database.execute(query, (table.name, uuid)).fetchone() if table.holds else None
+        columns = json.loads(row[0]) if row else {}
+        for child in table.holds:
+            # A set with one element may be written as that element (RFC 7047 section 5.1).
+            kind, value = columns.get(child.column, ("set", ()))
+            for _, child_uuid in value if kind == "set" else [(kind, value)]:
+                yield from walk(child.table, child_uuid)
+
+    return {key for uuid in _topology_uuids(database, names) for key in walk(TOPOLOGY, uuid)}
