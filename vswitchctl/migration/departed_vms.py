@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from queue import Queue
 
-from vswitchctl.migration.state_machine import Guest, GuestState
+from vswitchctl.migration.state_machine import Guest, GuestState, expected_moves
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.migrations import Departure
 
@@ -23,13 +23,15 @@ class _OutgoingMigration:
     """The progress of a migration away from this host, with times from time.monotonic().
 
     - `ran` is when the VM was last seen running on this host.
-    - `still` is when the VM was paused.
+    - `still` is when the VM was paused, or when this host noticed that the VM had left.
+    - `move` is the handover that this host writes, and `handover` is the UUID of its row.
     - `handed` is when the VM was handed over to the destination host.
     - `cleared` is when the VM and its ports were gone from this host.
     """
 
     still: float
     ran: float
+    move: Move | None = None
     handover: str = ""
     handed: float = 0.0
     cleared: float = 0.0
@@ -66,29 +68,24 @@ class OutgoingMigrations:
         return bool(self._awaiting_downtime)
 
     def begin(self, guests: Iterable[Guest]) -> None:
-        """Record the time at which each outgoing VM was paused for its migration.
+        """Start a record for each VM that is paused for its migration, or that this host must hand over.
 
-        Call this method before the VMs are handed over to their destination hosts.
+        A VM that was paused before its migration is never seen leaving, so only its handover starts the
+        record. Call this method before the VMs are handed over to their destination hosts.
         """
         now = time.monotonic()
         for guest in guests:
-            if guest.at == self._host:
-                key = guest.topology, guest.node
-                if guest.state is GuestState.RUNNING:
-                    self._last_seen_running[key] = now
-                if guest.state is GuestState.LEAVING or self._has_left(guest):
-                    self._ways.setdefault(key, _OutgoingMigration(now, self._last_seen_running.get(key, now)))
-                else:
-                    self._ways.pop(key, None)
-
-    def _has_left(self, guest: Guest) -> bool:
-        """Return whether libvirt reports that the VM has migrated away from this host."""
-        last_running = self._last_seen_running.get((guest.topology, guest.node))
-        return (
-            guest.state is GuestState.ABSENT
-            and last_running is not None
-            and self._paused(guest.domain, last_running) is not None
-        )
+            if guest.at != self._host:
+                continue
+            key, move = (guest.topology, guest.node), next(iter(expected_moves([guest])), None)
+            if guest.state is GuestState.RUNNING:
+                self._last_seen_running[key] = now
+            if guest.state is GuestState.LEAVING or move is not None:
+                ran = self._last_seen_running.get(key, now)
+                migration = self._ways.setdefault(key, _OutgoingMigration(now, ran))
+                migration.move, migration.handover = move, ""
+            else:
+                self._ways.pop(key, None)
 
     def update(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
         """Record the finished and aborted outgoing migrations, and return whether a record was added.
@@ -98,15 +95,15 @@ class OutgoingMigrations:
         former_count, now = len(self.kept), time.monotonic()
         while not self.aborted.empty():
             self.kept = *self.kept, Departure(time.time_ns() // 10**6, self.aborted.get(), 0, 0, 0)
-        own_moves = {(move.topology, move.node): move for move in moves}
+        own_moves = set(moves)
         for guest in guests:
             key = guest.topology, guest.node
-            if key not in self._ways:
+            if (migration := self._ways.get(key)) is None:
                 continue
-            if guest.at == self._host and key in own_moves and own_moves[key] not in guest.moves:
-                self._ways[key].handover, self._ways[key].handed = self._handover(own_moves[key]), now
-            elif guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
-                migration = self._ways.pop(key)
+            if not migration.handover and migration.move is not None and migration.move in own_moves:
+                migration.handover, migration.handed = self._handover(migration.move), now
+            if guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
+                del self._ways[key]
                 self._last_seen_running.pop(key, None)
                 if migration.handover:
                     migration.cleared, migration.domain = now, guest.domain

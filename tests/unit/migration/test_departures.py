@@ -9,10 +9,11 @@ import pytest
 
 from vswitchctl.migration.departed_vms import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 
 MOVE = Move("hv1", "site", "db1", 1, "hv2", "br0")
-LEAVING = Guest("site", "db1", "hv1", "br0", GuestState.LEAVING, ported=True, domain="db1")
+ARRIVAL = Arrival("hv2", "site", "db1", ported=True, running=True)
+LEAVING = Guest("site", "db1", "hv1", "br0", GuestState.LEAVING, True, arrivals=(ARRIVAL,), domain="db1")
 GONE = Guest("site", "db1", "hv1", "br0", GuestState.ABSENT, ported=False, moves=(MOVE,), domain="db1")
 
 
@@ -51,12 +52,32 @@ def test_one_that_leaves_faster_than_this_host_looks_has_its_pause(state: GuestS
 
 def test_one_that_was_shut_off_here_has_not_left() -> None:
     departures = OutgoingMigrations("hv1", lambda _: "handed", lambda _domain, _since: None)
-    off = replace(LEAVING, state=GuestState.ABSENT)
+    off = replace(LEAVING, state=GuestState.ABSENT, arrivals=())
     departures.begin([replace(LEAVING, state=GuestState.RUNNING)])
     departures.begin([off])
-    departures.update([off], [MOVE])
-    assert not departures.update([GONE], [MOVE])
+    departures.update([off], [])
+    assert not departures.update([replace(GONE, moves=(MOVE._replace(host=CLUSTER),))], [])
     assert not departures.waiting
+
+
+def test_a_handover_is_recorded_before_libvirt_reports_anything(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A VM that was already paused disappears from the source host without the state LEAVING."""
+    monkeypatch.setattr("vswitchctl.migration.departed_vms.MEASURED_SECONDS", 0.0)
+    departures = OutgoingMigrations("hv1", lambda _: "handed", lambda _domain, _since: None)
+    absent = replace(LEAVING, state=GuestState.ABSENT)
+    for guest, moves in ((replace(LEAVING, state=GuestState.RUNNING), []), (absent, [MOVE]), (GONE, [MOVE])):
+        departures.begin([guest])
+        departures.update([guest], moves)
+    assert [(one.handover, one.paused) for one in departures.kept] == [("handed", 0)]
+
+
+def test_a_handover_is_recorded_if_its_first_write_fails() -> None:
+    """The error skips `update`, and the next evaluation already sees the VM on the destination host."""
+    departures = OutgoingMigrations("hv1", lambda _: "handed", lambda _domain, _since: 41)
+    departures.begin([LEAVING])
+    departures.begin([GONE])
+    assert departures.update([GONE], [MOVE])
+    assert [(one.handover, one.paused) for one in departures.kept] == [("handed", 41)]
 
 
 def test_a_guest_that_is_declared_no_more_is_not_waited_for_longer(monkeypatch: pytest.MonkeyPatch) -> None:
