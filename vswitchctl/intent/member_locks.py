@@ -19,7 +19,7 @@ class OwnNotes:
 
     - `claims` holds the VM NICs that all hosts report, including this host's pending changes.
     - `places` maps each libvirt domain to its current host in the topology.
-    - `running` lists the libvirt domains that are active on this host.
+    - `running` lists the libvirt domains that are active on this host and are not leaving it.
     """
 
     host: str
@@ -44,13 +44,22 @@ class OwnNotes:
             if self.host not in chain:
                 continue
             if self.host == chain[-1] and self.host not in hosts:
-                place = self.places.get(domain, "")
-                successor = place if place in hosts else self.claims.holders[domain]
-                yield handover_note(self.host, self.topology, domain, successor)
+                yield handover_note(self.host, self.topology, domain, self._successor(domain, hosts))
             elif self.host != chain[-1] and chain[-1] in hosts:
                 yield handover_note(
                     self.host, self.topology, domain, self.notes.successors[self.host, domain]
                 )
+
+    def _successor(self, domain: str, hosts: Collection[str]) -> str:
+        """Choose the next holder of a VM among the `hosts` that have rows for it.
+
+        A host whose row this host has disputed comes last, because the VM has already left that host.
+        """
+        place, holder = self.places.get(domain, ""), self.claims.holders[domain]
+        if place in hosts:
+            return place
+        disputed = self.notes.disputed_hosts(self.host, domain)
+        return min(hosts, key=lambda host: (host in disputed, host != holder, host))
 
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
         """Return the database locks that this host should hold for its VMs.
@@ -72,15 +81,21 @@ class OwnNotes:
         return (new_locks | retained_locks).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Yield records that reject the attempts of other hosts to take over this host's VMs.
+        """Yield records that reject the claims of other hosts on this host's VMs.
 
-        This host protects every VM that it owns or runs. Just after a migration, it may run a VM that it does
-        not own yet.
+        This host protects every VM that it owns or has against older rows. Just after a migration, it may
+        have a VM that it does not own yet.
+
+        While the VM is active here, this host also disputes newer rows, for as long as they exist. Such a row
+        was left by a host from which the VM has returned, and must not be taken for a cold move later.
         """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)
-            is_here = domain in self.running or self.claims.holders[domain] == self.host
-            if chain and is_here and self.host in since:
-                for host, value in since.items():
-                    if value < since[self.host] and host != chain[-1]:
-                        yield dispute_note(self.host, self.topology, domain, host, value)
+            if not chain or self.host not in since:
+                continue
+            is_here = self.host in (self.claims.holders[domain], self.places.get(domain))
+            for host in since.keys() - {self.host, chain[-1]}:
+                note = dispute_note(self.host, self.topology, domain, host, since[host])
+                is_older = since[host] < since[self.host]
+                if domain in self.running or (is_here and is_older) or note in self.notes.all:
+                    yield note

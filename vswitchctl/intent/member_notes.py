@@ -3,7 +3,7 @@
 The records are called notes, and are stored in table Member. There are four kinds:
 - A lock reserves a value, such as an IP address, for a VM.
 - A handover passes a VM to another host.
-- A dispute rejects another host's attempt to take over a VM.
+- A dispute rejects another host's claim on a VM.
 - A reservation keeps the IP addresses of a released NIC for the NIC's MAC address.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
@@ -17,7 +17,7 @@ need no change of the schema.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from uuid import UUID, uuid5
@@ -45,7 +45,7 @@ class Note(NamedTuple):
     `domain` is the UUID of the VM. There are four kinds of records:
     - A lock reserves the value `subject`, such as an IP address, for the VM.
     - A handover passes the VM to `other_host`.
-    - A dispute states that `host` has not failed, so `other_host` must not take over the VM.
+    - A dispute states that `host` has the VM, so the current rows of `other_host` give no right to it.
     - A reservation lists a network, a MAC address and its IP addresses in `subject`.
     """
 
@@ -121,12 +121,20 @@ class Notes:
         self.successors = {
             (note.host, note.domain): note.other_host for note in sorted(self.all) if note.kind == HANDOVER
         }
+        self._disputed = defaultdict[tuple[str, str], set[str]](set)
+        for note in self.all:
+            if note.kind == DISPUTE:
+                self._disputed[note.host, note.domain].add(note.other_host)
         self.reservations = {
             (network, mac): Reservation(note, addresses)
             for note in self.all
             if note.kind == RESERVATION and note.host == CLUSTER
             for _, network, mac, *addresses in [note.subject.split()]
         }
+
+    def disputed_hosts(self, host: str, domain: str) -> Set[str]:
+        """Return the hosts whose claims on a VM `host` has rejected."""
+        return self._disputed.get((host, domain), frozenset())
 
     def chain(self, domain: str) -> list[str]:
         """Return the hosts that have owned a VM, from the first host to the current host.

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import hashlib
 import logging
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
@@ -98,7 +100,7 @@ class MembersCommand(IntentCommand):
         """Prepare to record this host's VM NICs in the database.
 
         - `known` holds earlier NIC records, which are reused if a NIC is missing from the database.
-        - `running` lists the UUIDs of the libvirt domains that are active on this host.
+        - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
         """
         self._replica = replica
         self._host = host
@@ -289,19 +291,22 @@ class _MemberRowBuilder:
         self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
         self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
         self._networks: dict[str, NetworkAddresses] = {}
-        self._locked_addresses = defaultdict[str, list[str]](list)
+        self._nic_counts = Counter((nic.network, nic.domain) for nic in nics)
+        self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
+        """The addresses that other hosts have locked, by network and domain."""
         self.reservations: Mapping[tuple[str, str], Reservation] = {}
         """The addresses of released NICs, by network and MAC address."""
 
     def avoid(self, locks: Iterable[Note]) -> None:
-        """Exclude the IP addresses and conntrack zones in `locks` from allocation to new NICs."""
+        """Exclude the IP addresses and conntrack zones in `locks` from allocation to other VMs."""
         for lock in locks:
             kind, _, value = lock.subject.partition(" ")
             if kind == ZONE and value.isdecimal() and len(value) <= len(str(LAST_ZONE)):
                 self._zones.add(int(value))
             elif kind == ADDRESS:
                 network, _, address = value.partition(" ")
-                self._locked_addresses[network].append(address)
+                with suppress(ValueError):  # Another host can write any text into its locks.
+                    self._locked_addresses[network, lock.domain].append(str(ip_address(address)))
 
     def row(self, nic: JoiningNic) -> Member:
         """Build the database row of a NIC.
@@ -335,6 +340,13 @@ class _MemberRowBuilder:
         """
         former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
         pool, holder = self._network(nic.network), (nic.domain, nic.mac)
+        # A host that the VM has left may still lock its addresses. A lock does not name the NIC, so it can
+        # replace a lost row only if the VM has one NIC in the network.
+        locked = self._locked_addresses.get((nic.network, nic.domain), [])
+        if not former_addresses and self._nic_counts[nic.network, nic.domain] == 1:
+            former_addresses = locked
+        if locked:
+            pool.release((LOCK, nic.domain), former_addresses or locked)
         reservation = self.reservations.get((nic.network, nic.mac))
         # A NIC keeps the addresses in its current row, because another NIC may have used the reservation.
         if reservation and not (former_addresses and former in self._reported):
@@ -356,7 +368,9 @@ class _MemberRowBuilder:
             for member in self._reported:
                 if member.network == name:
                     pool.hold((member.domain, member.mac), member.ip.split())
-            pool.hold(LOCK, self._locked_addresses[name])
+            for (network, domain), locked in self._locked_addresses.items():
+                if network == name:
+                    pool.hold((LOCK, domain), locked)
             for (network, _), (note, reserved) in self.reservations.items():
                 if network == name:
                     pool.hold(note, reserved)

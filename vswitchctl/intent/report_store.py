@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Set
 
 from vswitchctl.drivers.ovsidl import read_columns
 from vswitchctl.errors import Forbidden
 from vswitchctl.intent.client import IntentClient
+from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
 from vswitchctl.intent.own_rows import LocalHandovers, handover, moves, read_arrivals
@@ -124,7 +125,7 @@ class ReportStore(IntentClient):
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
-        - `running` lists the UUIDs of the libvirt domains that are active on this host.
+        - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
 
         Raises Unreachable and ApplyError.
         """
@@ -133,6 +134,24 @@ class ReportStore(IntentClient):
             done = command.done
         if not done:
             write_members(command, self._connection.execute)
+
+    def disputed_hosts(self, topology: str, domain: str) -> Set[str]:
+        """Return the hosts whose claims on a VM this host has rejected. Raises Unreachable."""
+        with self._reading():
+            return read_notes(self._replica.tables).get(topology, NO_NOTES).disputed_hosts(self.host, domain)
+
+    def withdraw_handover(self, topology: str, node: str) -> None:
+        """Forget that a VM has migrated away from this host, and call `on_change`.
+
+        The migration coordinator then deletes the row with its next `report_guests`. Raises Unreachable.
+        """
+        with self._reading():
+            own = moves(self._replica.tables, self._replica.handed).values()
+            kept = (move for rows in own for move in rows if move.host == self.host)
+            handed = frozenset(move for move in kept if (move.topology, move.node) != (topology, node))
+            has_changed = self._replica.hand_over(LocalHandovers(self.host, handed))
+        if has_changed:
+            self._connection.call(self._connection.on_change)
 
     def reassign_vm(self, arrival: Arrival, dead_host: str) -> bool:
         """Assign a dead host's VM to the host that now runs the VM. Only a cluster member may do this.

@@ -29,6 +29,6 @@ class MemberHost(Membership):
         domain = Domain("qemu:///system", "vm1", DOMAIN, state or "", state == "running", (nic,))
         self.observed = ObservedDomains((domain,) if state else (), ())
 
-    def report(self) -> None:
-        """Run one step, as the daemon does after each change."""
-        self._report()
+    def report(self) -> float | None:
+        """Run one step, as the daemon does after each change. Return the seconds until the next step."""
+        return self._report()

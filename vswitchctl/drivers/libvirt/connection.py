@@ -49,6 +49,9 @@ _PAUSED_FOR_MIGRATION: Final = (
 )
 """libvirt sends this event and detail code when it pauses a migrating domain on the source host."""
 
+_STOPPED_BY_MIGRATION: Final = (libvirt.VIR_DOMAIN_EVENT_STOPPED, libvirt.VIR_DOMAIN_EVENT_STOPPED_MIGRATED)
+"""libvirt sends this event when a domain has migrated away. It is the only sign if the domain was paused."""
+
 _RUNNING_EVENTS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
 """libvirt sends these events when a domain starts or resumes, for example after a failed migration."""
 
@@ -238,7 +241,9 @@ class Connection:
                 self.left.add(uuid)
             else:
                 self._leaving.discard(uuid)
-            if event in _RUNNING_EVENTS:
+            if (event, detail) == _STOPPED_BY_MIGRATION:
+                self.left.add(uuid)
+            elif event in _RUNNING_EVENTS:
                 self.left.discard(uuid)
             self._asked.discard(uuid)
             self._coming.discard(uuid)

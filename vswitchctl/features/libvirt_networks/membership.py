@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -20,10 +20,10 @@ from vswitchctl.features.libvirt_networks.network_state import (
     joining_nics,
     needs_definition,
 )
+from vswitchctl.features.libvirt_networks.nic_locations import NicLocation, NicLocator
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
-from vswitchctl.model.document.placement import placement
-from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import JoiningNic, ManagedLibvirtNetwork, Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Arrival
@@ -43,7 +43,7 @@ LOG = logging.getLogger(__name__)
 SETTLED = scaled(60.0)
 """The grace period for handing a VM's NIC records over to its new host, in seconds.
 
-The old host keeps its records during this period.
+The VM's holder keeps its records during this period.
 """
 
 RETRY_INTERVAL = 10.0
@@ -154,7 +154,7 @@ class Membership(Watcher):
 
         Return the seconds until the next run, or None.
         """
-        domains, intent = self._domains(), self.store.read()
+        started, domains, intent = time.monotonic(), self._domains(), self.store.read()
         _, arrivals = self.store.guests_on_their_way()
         if not self._left and same(self._reported, (domains, intent)) and arrivals == self._coming:
             return None
@@ -164,54 +164,61 @@ class Membership(Watcher):
             for member in stored.members
         }
         own_reports = {key[1:]: member for key, member in reported.items() if key[0] == self.host}
-        foreign_reports = {key[1:] for key in reported if key[0] != self.host}
-        remote_nics = _find_remote_nics(self.host, intent, arrivals) | self._live_migrated_nics(own_reports)
         joining = joining_nics(
             self._desired_networks(), domains, [stored.declared for stored in intent.values()]
         )
         local_nics = {(nic.domain, nic.mac): nic for nic in joining}
         domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
         effective_reports = {(row.domain, row.mac): row for row in effective(reported.values())}
-        owning_host = {key: row.host for key, row in effective_reports.items()}
-        nics = list[JoiningNic]()
+        find = NicLocator(self.host, intent, arrivals, self._has_left)
         self._asked.clear()
-        for key, nic in local_nics.items():
-            domain, elsewhere = domain_by_uuid[nic.domain], key in foreign_reports and key in remote_nics
-            if key not in own_reports:
-                if elsewhere and not domain.runs:
-                    continue
-            elif (
-                key in foreign_reports
-                and not domain.active
-                and (
-                    (not elsewhere or self._has_grace_period_elapsed(key))
-                    if owning_host[key] == self.host
-                    else elsewhere
-                )
-            ):
-                continue
-            nics.append(nic)
-        departed = [member for key, member in own_reports.items() if key not in local_nics]
-        nics += [member.nic for member in departed if self._should_keep_report(member, domains, remote_nics)]
+        nics = [
+            nic
+            for key, nic in local_nics.items()
+            if self._should_report(nic, domain_by_uuid[nic.domain], find(nic))
+        ]
+        nics += [
+            member.nic
+            for key, member in own_reports.items()
+            if key not in local_nics and self._should_keep_report(member, domains, find(member.nic))
+        ]
         self._log_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
         # Removing a host from the cluster deletes its NIC records from the database.
         # Cache the NIC records, so that the VMs keep their IP addresses if this host is removed.
         self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
-        running = {domain.uuid for domain in domains.domains if domain.active}
+        running = {
+            domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
+        }
         self.store.report_members(nics, self._known.values(), running)
         self._record_member_events(intent, {domain for domain, _ in own_reports})
         self._reported, self._coming = (domains, intent), arrivals
-        return SETTLED if self._left else None
+        ends = (since + SETTLED for since in self._left.values() if since + SETTLED > started)
+        return max(min(ends, default=started + SETTLED) - time.monotonic(), 0.0) if self._left else None
 
-    def _live_migrated_nics(self, nics: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Return the NICs of the VMs that have left this host by live migration.
+    def _has_left(self, domain: str) -> bool:
+        """Return whether libvirt has migrated a VM away. Its new host may not have reported it yet."""
+        return self.loop.domains is not None and self.loop.domains.has_left(domain)
 
-        The destination host may not have reported these NICs yet.
-        """
-        driver = self.loop.domains
-        return {key for key in nics if driver is not None and driver.has_left(key[0])}
+    def _should_report(self, nic: JoiningNic, domain: Domain, where: NicLocation) -> bool:
+        """Return whether this host should have a database record for a NIC that libvirt reports."""
+        if self.host not in where.reporters:
+            return domain.runs or not (where.reporters and where.is_away)
+        if domain.active:
+            return True
+        if where.holder != self.host:
+            return not where.is_away
+        if where.host == self.host:
+            claimants = where.reporters - {self.host}
+            if not claimants or claimants <= self.store.disputed_hosts(nic.topology, nic.domain):
+                return True
+        elif where.host not in where.reporters:
+            # The VM may no longer exist on its new host, for example because it was transient there.
+            if where.is_missing and self._has_grace_period_elapsed((nic.domain, where.host)):
+                self.store.withdraw_handover(nic.topology, where.node)
+            return True
+        return where.is_away and not self._has_grace_period_elapsed((nic.domain, nic.mac))
 
     def _record_member_events(self, intent: Intent, domains: Set[str]) -> None:
         """Record an event for each local NIC that has joined a network or was refused since the last call.
@@ -258,17 +265,17 @@ class Membership(Watcher):
                     NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, f"hosts/{claim.host}")
                 )
 
-    def _should_keep_report(
-        self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]
-    ) -> bool:
+    def _should_keep_report(self, member: Member, domains: ObservedDomains, where: NicLocation) -> bool:
         """Return whether to keep a NIC's database record although libvirt no longer reports the NIC."""
         domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
             return domain.unread and not domain.interfaces
-        key = member.domain, member.mac
-        if domains.silent or key not in there:
+        if domains.silent or not where.is_away:
             return bool(domains.silent)
-        return not self._has_grace_period_elapsed(key)
+        # A host that the VM has only passed through must not leave a record that could get the VM back.
+        if self.host not in (where.holder, where.host) and where.host in where.reporters:
+            return False
+        return not self._has_grace_period_elapsed((member.domain, member.mac))
 
     def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
         """Start the grace period timer for `key` if necessary, and return whether it has expired.
@@ -303,18 +310,3 @@ def remove_own_networks(driver: LibvirtDriver) -> None:
             driver.remove_networks(network.uri, [network.uuid])
         except UserError as error:
             LOG.warning("cannot delete libvirt network '%s': %s", network.name, error)
-
-
-def _find_remote_nics(host: str, intent: Intent, arrivals: Collection[Arrival]) -> set[tuple[str, str]]:
-    """Return (domain, MAC address) for the NICs that are on another host or are migrating there."""
-    migrating_vms = {(arrival.topology, arrival.node) for arrival in arrivals if arrival.host != host}
-    return {
-        (node.domain, mac)
-        for name, stored in intent.items()
-        if stored.members
-        for node_name, place in placement(stored.topology).items()
-        if place not in ("", host) or (name, node_name) in migrating_vms
-        for node in (stored.topology.nodes[node_name],)
-        if isinstance(node, Vm)
-        for mac in node.nics
-    }
