@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import time
 from itertools import pairwise
 
 from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.waiting import until
 from vswitchctl.features.libvirt_networks.membership import SETTLED
+from vswitchctl.migration.result import RECORD_TIMEOUT
 
 HOSTS = ("hv1", "hv2", "hv3")
 
@@ -18,15 +20,18 @@ def place(hosts: GuestLab) -> tuple[str, list[str]] | None:
     return node and (node["host"], [ip for nic in node["interfaces"].values() for ip in nic["ip"]])
 
 
-def test_each_migration_has_a_complete_record_and_the_vm_keeps_its_address(hosts: GuestLab) -> None:
+def test_migrate_returns_promptly_and_the_vm_keeps_its_address(hosts: GuestLab) -> None:
     """`migrate` waits for the source host's part of the record, and returns without it after a timeout."""
     hosts.define("hv1", "asleep", "52:54:00:aa:00:09", "dhcp", network="named")
     try:
         hosts.virsh("hv1", "start", "--paused", "asleep")
         _, addresses = until(lambda: place(hosts), "the VM has joined")
         for source, to in pairwise(("hv1", "hv2", "hv1", "hv2", "hv3", "hv2", "hv3")):
+            began = time.monotonic()
             result = json.loads(hosts.run(source, "vswitchctl", "migrate", "asleep", "--to", to, "--json"))
-            assert "source-cleared" in [step["step"] for step in result["record"]["steps"]], (source, to)
+            assert time.monotonic() - began < RECORD_TIMEOUT, (source, to)
+            steps = [step["step"] for step in result["record"]["steps"]]
+            assert ("source-cleared" in steps) == bool(result["record"]["handover"]), (source, to)
         hosts.virsh("hv3", "destroy", "asleep")
 
         def reporters() -> list[str]:

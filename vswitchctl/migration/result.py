@@ -46,7 +46,8 @@ def with_record(
         return new(record) and not record.open
 
     def whole(record: MigrationView) -> bool:
-        return ended(record) and record.at(Step.SOURCE_CLEARED) is not None
+        # The source host adds its steps only to a migration in which it has written a handover.
+        return ended(record) and (not record.handover or record.at(Step.SOURCE_CLEARED) is not None)
 
     def last(step: MigrationProgress) -> MigrationProgress:
         record = store.wait_migration(to, whole, RECORD_TIMEOUT) or next(

@@ -125,8 +125,11 @@ def _may_resume(host: str, guest: Guest) -> bool:
     """Check whether the VM's latest migration started on `host`, and can still fail.
 
     A VM keeps its ports on the source host until the migration has succeeded. A VM without ports was
-    therefore started again, and may be a second copy.
+    therefore started again, and may be a second copy. A VM for which this host has published an `Arrival` is
+    migrating back, and its current host must hand it over.
     """
+    if any(arrival.host == host for arrival in guest.arrivals):
+        return False
     last_number = max((move.number for move in guest.moves), default=0)
     return guest.ported and any(
         move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves

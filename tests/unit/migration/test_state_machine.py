@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.simulation.migration_world import HOSTS, World
-from vswitchctl.migration.state_machine import GuestState
+from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 
 
 def test_it_is_handed_over_when_it_stands_still_and_not_before() -> None:
@@ -40,6 +41,14 @@ def test_the_way_back_is_like_any_other() -> None:
         assert world.at == target
         assert not any(one.arrivals for one in world.said.values())
     assert world.said == World().said
+
+
+def test_a_vm_that_is_back_before_its_handover_is_not_taken_for_a_failed_migration() -> None:
+    """A paused VM is complete on its destination before the source host notices the migration."""
+    away = Move("hv1", "site", "db", 1, "hv2", "br1")
+    coming = Arrival("hv1", "site", "db", ported=True)
+    guest = Guest("site", "db", "hv1", "br1", GuestState.RUNNING, True, (away,), (coming,))
+    assert desired_reports("hv1", [guest]) == ({away}, {coming._replace(running=True)})
 
 
 def test_a_migration_that_fails_leaves_nothing() -> None:
