@@ -264,8 +264,9 @@ class Switch:
     def _load(self, action: Any, state: _State) -> None:
         offset, bits = action.ofs_nbits >> 6, (action.ofs_nbits & 63) + 1
         mask = ((1 << bits) - 1) << offset
-        before = self._value(action.dst, state)
-        self._set(action.dst, before & ~mask | action.value << offset, state)
+        name = _field_name(action.dst)
+        before = self._value(name, state)
+        self._set(name, before & ~mask | action.value << offset, state)
 
     def _dec_ttl(self, state: _State) -> None:
         ttl = state.frame.value("nw_ttl")
