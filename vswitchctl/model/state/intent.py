@@ -127,11 +127,12 @@ def zone_entity(user: str) -> str:
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
-    """Return a cache key that changes whenever the topology's conntrack zones may have changed.
+    """Return a cache key that changes whenever the conntrack zones or their holders may have changed.
 
     Editing an ACL or a group does not change the key.
     """
-    return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
+    topology = stored.topology
+    return *layout_parts(topology), topology.routers, topology.networks, stored.zones, stored.home
 
 
 def _group_by_daemon(topology: Topology) -> Mapping[str, tuple[list[str], list[Link]]]:

@@ -1,0 +1,85 @@
+"""The data types that say who holds a number, such as a conntrack zone, a VLAN tag or a meter ID."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_network
+from typing import Final, Literal, NamedTuple
+
+from vswitchctl.model.state.owner import Owner
+
+
+class Holder(NamedTuple):
+    """A topology object that holds a number, with the facts that tell it from a successor of the same name.
+
+    An interface has a `network`, and the NIC of a VM also has a `domain`. For a router, `subnets` pairs each
+    inside subnet with its network, which is written as 'TENANT/NETWORK'.
+    """
+
+    owner: Owner
+    tenant: str = ""
+    network: str = ""
+    domain: str = ""
+    subnets: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def interface(self) -> str:
+        """Return the holder's name as 'node:interface', or '' if the holder is not an interface."""
+        section, _, name = self.owner.entity.partition("/")
+        return name if section == "interfaces" else ""
+
+    @property
+    def identity(self) -> str:
+        """Return a text that differs between two holders of the same name."""
+        return f"{self.tenant}/{self.network}/{self.domain}"
+
+    def continues(self, former: Holder | None) -> bool:
+        """Check whether this holder may keep the state that `former` has left under a number.
+
+        A router keeps its state when it gains or loses a network, but not when inside addresses pass from one
+        network to another.
+        """
+        if former is None or self == former:
+            return former is not None
+        return (self.owner, self.identity) == (former.owner, former.identity) and not any(
+            network != former_network and ip_network(subnet).overlaps(ip_network(former_subnet))
+            for subnet, network in set(self.subnets).difference(former.subnets)
+            for former_subnet, former_network in former.subnets
+        )
+
+
+NOBODY: Final = Holder(Owner("", ""))
+"""The holder of a conntrack zone that has been taken from its last holder, and has not been flushed since."""
+
+NumberKind = Literal["tag", "port", "meter", "audit", "rules"]
+"""The kinds of numbers under which a bridge keeps state.
+
+The number of 'audit' is the cookie of an interface's audit entries, and the number of 'rules' is the cookie
+of an ACL or a router.
+"""
+
+BridgeNumber = tuple[NumberKind, int]
+
+BridgeHolders = Mapping[BridgeNumber, Holder]
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledHolders:
+    """The holders whose state is on the switch now. They lag behind the topologies until a pass has run."""
+
+    zones: Mapping[int, Holder] = field(default_factory=dict)
+    bridges: Mapping[str, BridgeHolders] = field(default_factory=dict)
+
+    def has_zone(self, zone: int, holder: Holder) -> bool:
+        """Check whether a conntrack zone has been flushed for `holder`, and still belongs to it."""
+        return holder.continues(self.zones.get(zone))
+
+    def has_foreign_connections(self, zone: int, holder: Holder) -> bool:
+        """Check whether a conntrack zone is known to contain the connections of another holder."""
+        return zone in self.zones and not self.has_zone(zone, holder)
+
+    def has_predecessor(self, bridge: str, number: BridgeNumber, holder: Holder) -> bool:
+        """Check whether a bridge still has the state of an earlier holder of the number."""
+        installed = self.bridges.get(bridge, {}).get(number)
+        return installed is not None and not holder.continues(installed)

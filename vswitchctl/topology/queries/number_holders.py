@@ -1,0 +1,98 @@
+"""Find the topology object that holds an allocated number, within the scope in which that number is unique.
+
+- The conntrack zone of a fixed endpoint is unique on its host, across all topologies.
+- The conntrack zone of a movable endpoint or a NAT router is unique in the site.
+- A VLAN tag or a meter number is unique in its topology. Meter IDs and queue IDs are derived from meter
+  numbers, and are local to a bridge and a port, which belong to one topology.
+
+Code that reads a number from a switch must look it up here, instead of inverting a mapping of `Stored`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.model.state.holders import Holder, InstalledHolders
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_entity, zone_parts
+from vswitchctl.model.state.owner import Owner
+from vswitchctl.model.topology import Topology, may_move
+
+
+def holder_of(topology: Topology, entity: str) -> Holder:
+    """Return the holder that an entity, such as 'interfaces/web:eth0', stands for in a topology."""
+    owner, (section, _, name) = Owner(topology.name, entity), entity.partition("/")
+    if section == "interfaces" and (interface := topology.interface(name)) is not None:
+        attributes = vars(topology.nodes[name.partition(":")[0]])
+        return Holder(owner, attributes["tenant"], interface.network, attributes.get("domain") or "")
+    if section == "networks" and name in topology.networks:
+        return Holder(owner, topology.networks[name].tenant)
+    if section == "routers" and (router := topology.routers.get(name)) is not None:
+        subnets = (
+            (str(subnet), f"{network.tenant}/{network_name}")
+            for network_name in router.networks
+            if (network := topology.networks.get(network_name)) is not None
+            for subnet in network.subnets
+        )
+        return Holder(owner, router.tenant, subnets=tuple(subnets))
+    return Holder(owner)
+
+
+def networks_by_tag(stored: Stored) -> dict[int, str]:
+    """Return the network of each VLAN tag on the bridges of a topology."""
+    return {tag: network for network, tag in stored.tags.items()}
+
+
+def entities_by_meter(stored: Stored) -> dict[int, str]:
+    """Return the interface or uplink of each meter number on the bridges of a topology."""
+    return {
+        number: f"interfaces/{end}" if ":" in end else f"nodes/{end}" for end, number in stored.meters.items()
+    }
+
+
+class HostZones:
+    """The conntrack zones that the topologies may use on one host, with the objects that claim them.
+
+    A zone normally has one claim. Release 0.8.0 could store a zone for two objects that meet on one host.
+    """
+
+    def __init__(self, intent: Intent, host: str) -> None:
+        self.present: dict[int, tuple[Holder, ...]] = {}
+        """The claims of the endpoints that are on the host, and of the routers of its topologies."""
+        self._absent: dict[int, tuple[Holder, ...]] = {}
+        for stored in (stored for stored in intent.values() if stored.zones and stored.concerns(host)):
+            topology, local_nodes = stored.topology, nodes_at(stored, host)
+            for user, zone in stored.zones.items():
+                node, is_router = user.partition(":")[0], user.startswith("routers/")
+                is_present = bool(local_nodes) if is_router else node in local_nodes
+                if is_present or is_router or may_move(topology.nodes.get(node)):
+                    claims = self.present if is_present else self._absent
+                    claims[zone] = (*claims.get(zone, ()), holder_of(topology, zone_entity(user)))
+
+    @staticmethod
+    def inputs(intent: Intent, host: str) -> Iterator[object]:
+        """Yield a cache key for the constructor's result. Editing an ACL or a group does not change it."""
+        yield host
+        for stored in intent.values():
+            yield from zone_parts(stored)
+
+    @property
+    def zones(self) -> set[int]:
+        """Return all zones that the host may use, including those of endpoints that can migrate to it."""
+        return self.present.keys() | self._absent.keys()
+
+    def claims(self, zone: int) -> tuple[Holder, ...]:
+        return self.present.get(zone, ()) + self._absent.get(zone, ())
+
+    def entitled(self, zone: int) -> tuple[Holder, ...]:
+        """Return the claims that may get a zone. An endpoint on the host displaces one that is elsewhere."""
+        return self.present.get(zone) or self._absent.get(zone, ())
+
+    def holder(self, zone: int, installed: InstalledHolders | None = None) -> Holder | None:
+        """Return the object to which the packets and connections of a zone belong, or None if it is unknown.
+
+        With `installed`, the result is None until the zone has been flushed for the object that claims it.
+        """
+        claims = [
+            claim for claim in self.entitled(zone) if installed is None or installed.has_zone(zone, claim)
+        ]
+        return claims[0] if len(claims) == 1 else None
