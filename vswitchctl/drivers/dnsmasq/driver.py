@@ -22,6 +22,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
     RESERVATIONS,
     RESOLVERS,
     SETTINGS,
+    TENANT,
     Instance,
     list_instances,
     lock_directory,
@@ -188,6 +189,7 @@ def _update_instance(instance: Instance, spec: ServiceSpec) -> None:
             OPTIONS: spec.options,
             NAMES: spec.names,
             RESOLVERS: "".join(f"{resolver}\n" for resolver in spec.resolvers),
+            TENANT: spec.tenant,
             SETTINGS: spec.settings,
         }
     )

@@ -57,6 +57,12 @@ SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
 RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
+TENANT: Final = "tenant"
+"""The name of the file that says whose leases and cached DNS replies the running dnsmasq has.
+
+Another tenant needs a new process. The file is missing if release 0.8.0 started dnsmasq.
+"""
+
 LOADED: Final = "loaded"
 """The name of a marker file, which shows that dnsmasq has loaded its current configuration.
 
@@ -178,7 +184,7 @@ class Instance:
         occupy its IP address and DNS name. See lease_update_from_configs in src/lease.c and DHCPDISCOVER in
         src/rfc2131.c of dnsmasq 2.90.
         """
-        if SETTINGS in changed:
+        if SETTINGS in changed or (TENANT in changed and self._read(TENANT) is not None):
             return True
         if RESERVATIONS not in changed:
             return False

@@ -84,6 +84,7 @@ def compile_changed_services(
             files[place.network].options,
             files[place.network].names,
             files[place.network].resolvers,
+            topology.networks[place.network].tenant,
         )
         for place in places
     }

@@ -355,6 +355,7 @@ class ServiceSpec:
     - `options` is the content of the --dhcp-optsfile.
     - `names` holds the DNS names in the format of hosts(5).
     - `resolvers` lists the upstream DNS servers. The entry 'host' stands for the host's own DNS servers.
+    - `tenant` owns the network, and therefore the leases and the DNS cache of the process.
     """
 
     owner: Owner
@@ -363,6 +364,7 @@ class ServiceSpec:
     options: str
     names: str
     resolvers: tuple[str, ...] = ()
+    tenant: str = ""
 
 
 @dataclass(frozen=True, slots=True)
