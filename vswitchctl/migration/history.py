@@ -288,7 +288,7 @@ class MigrationHistory:
         record = MigrationView(
             began=datetime.now(UTC), id=secrets.token_hex(4), topology=guest.topology,
             entity=f"nodes/{guest.node}", domain=guest.domain or guest.node, from_host=source,
-            to_host=self._host,
+            to_host=self._host, tenant=guest.tenant,
         )  # fmt: skip
         return _IncomingMigration(with_step(record, Step.COMING, 0), time.monotonic())
 

@@ -38,7 +38,7 @@ def migrating_namespaces(
     bases_of = cache(lambda name: find_declared_switches(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
         topology = documents.get(name)
-        if topology is None or not isinstance(topology.nodes.get(node), Namespace):
+        if topology is None or not isinstance(namespace := topology.nodes.get(node), Namespace):
             continue
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home, base = placement(topology).get(node, ""), bases_of(name).get(node, "")
@@ -50,4 +50,4 @@ def migrating_namespaces(
         current = intent[name].topology
         links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
         ported = all(Owner(name, f"links/{link_name(link)}") in made for link in links)
-        yield Guest(name, node, home, base, state, ported, node_moves, arrivals)
+        yield Guest(name, node, home, base, state, ported, node_moves, arrivals, tenant=namespace.tenant)

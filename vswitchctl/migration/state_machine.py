@@ -63,6 +63,7 @@ class Guest:
     moves: tuple[Move, ...] = ()
     arrivals: tuple[Arrival, ...] = ()
     domain: str = ""
+    tenant: str = ""
 
     @property
     def at(self) -> str:

@@ -100,7 +100,9 @@ class VmStateReader:
                 state, plugged_macs = statuses.get(vm.domain, missing_status)
                 reports = moves_of.get(key, ()), arrivals_of.get(key, ())
                 has_ports = plugged_macs.issuperset(vm.nics)
-                guests.append(Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain))
+                guests.append(
+                    Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain, vm.tenant)
+                )
         self._tracked = {
             key
             for guest in guests

@@ -36,7 +36,7 @@ class World:
         elif state is GuestState.COMING or self.at == host:
             self.ported.add(host)
         state = GuestState.UNKNOWN if host in self.silent else state
-        return Guest("t", "db", "hv1", "br1", state, host in self.ported, moves, arrivals, "db")
+        return Guest("t", "db", "hv1", "br1", state, host in self.ported, moves, arrivals, "db", "red")
 
     def look(self, host: str) -> None:
         """One daemon looks at how things stand, and says what follows. What a dead one said stays."""

@@ -91,6 +91,12 @@ def took(world: Recorded, put: TransferredConnections, lost: int = 0, whole: boo
     world.daemons["hv2"].took(transfer)
 
 
+def test_a_record_names_the_tenant_of_the_migrated_node() -> None:
+    world = Recorded()
+    world.move("hv1", "hv2")
+    assert world.now.tenant == "red"
+
+
 def test_steps_are_kept_in_the_order_in_which_they_came() -> None:
     world = Recorded()
     world.begin("hv1", "hv2")

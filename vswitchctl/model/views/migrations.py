@@ -104,6 +104,9 @@ class MigrationView(View):
     id: str
     topology: str
     entity: str = Field(description="The migrated node, such as 'nodes/db1'.")
+    tenant: str = Field(
+        "", description="The tenant that owned the node when it migrated. Empty in records of release 0.8.0."
+    )
     domain: str = Field(
         description="The name of the VM's libvirt domain, or the name of the migrated namespace."
     )
