@@ -19,7 +19,9 @@ from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.nat import standby_connections as nat_standby
 from vswitchctl.model.state.conntrack import Connection, Ends
+from vswitchctl.model.state.holders import Holder, InstalledHolders
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.reconcile.snapshot import Snapshot
 
 pytestmark = pytest.mark.default
 
@@ -139,7 +141,9 @@ def test_the_policy_of_another_program_stays(switch) -> None:
 def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monkeypatch) -> None:
     clock = SimpleNamespace(seconds=0.0, monotonic=lambda: clock.seconds)
     monkeypatch.setattr(nat_standby, "time", clock)
-    standby = nat_standby.NatStandby(dict, None, None, None)
+    router = Holder(Owner("site", "routers/edge"))
+    loop = SimpleNamespace(snapshot=lambda: Snapshot(holders=InstalledHolders({1: router})))
+    standby = nat_standby.NatStandby(dict, loop, None, None)
     copy = nat_standby._Copy("hv1")
 
     def copy_after_an_hour(**change) -> None:
@@ -148,7 +152,7 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
         switch.ovs.appctl("time/warp", "3600000")
         reply = Leaving(reading="1", since=copy.reading), TransferredConnections(**change)
         monkeypatch.setattr(nat_standby, "request_connections", lambda *_: reply)
-        copy = standby._transfer(switch.conntrack, Owner("site", "routers/edge"), 1, copy, ())
+        copy = standby._transfer(switch.conntrack, router, 1, copy, ())
 
     copy_after_an_hour(connections=(TCP,))
     for _ in range(26):

@@ -7,6 +7,7 @@ databases and Open vSwitch directly.
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -258,6 +259,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
         # These imports are local because they take a second and only a purge needs them.
         from vswitchctl.daemon.cleanup import delete_networks
         from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
+        from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
         from vswitchctl.reconcile.purge import delete_feature_files
 
         for reason in delete_networks(settings):
@@ -267,6 +269,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
             # Refuse to stop Open vSwitch if the host's own traffic still passes through it.
             _check_host_stays_connected()
         (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
+        shutil.rmtree(settings.run_dir / HOLDERS_DIRECTORY, ignore_errors=True)
         delete_feature_files(settings.state_dir)
     report("databases and switch")
     if not system_ovs_running(settings):

@@ -20,8 +20,10 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.boot_guard import BootGuard
+from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
 from vswitchctl.reconcile.host_state import HostState, HostUses, StatusReporter
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import IntentStore
@@ -45,6 +47,10 @@ class ChangeNotifier:
     def __init__(self) -> None:
         self.loop: Loop | None = None
         self._subscribers: tuple[Callable[[], None], ...] = ()
+
+    def installed_holders(self) -> InstalledHolders:
+        """Return the holders that the loop has installed. There are none before the loop exists."""
+        return InstalledHolders() if self.loop is None else self.loop.snapshot().holders
 
     def subscribe(self, wake: Callable[[], None]) -> None:
         """Register a callback that runs when the host's state or the configuration database changes.
@@ -91,10 +97,16 @@ def create_loop(
         netlink.add_missing_qdiscs()
     domains = LibvirtDriver(settings.libvirts, on_change=notifier.notify, on_leaving=notifier.notify_workers)
     stack.callback(domains.close)
+    holders_dir = settings.run_dir / HOLDERS_DIRECTORY
     remote = RemoteSwitches(
         host=settings.host,
         connect=partial(
-            SwitchConnections, intents=store, apps=apps, directory=settings.pki_dir, openflow=remote_openflow
+            SwitchConnections,
+            intents=store,
+            apps=apps,
+            directory=settings.pki_dir,
+            openflow=remote_openflow,
+            holders_dir=holders_dir,
         ),
         leftovers=KnownSwitches(settings.state_dir / "switches.json"),
     )
@@ -114,7 +126,7 @@ def create_loop(
     )
     boot_guard = BootGuard(BootRecords(settings.state_dir, settings.run_dir), netlink.uses)
     state.uses = HostUses(boot_guard.uses)
-    loop = Loop(store=store, state=state, openflow=switch.openflow, remote=remote, replica=switch.replica)
+    loop = Loop(store, state, switch.openflow, remote, replica=switch.replica, holders_dir=holders_dir)
     notifier.loop = loop
     switch.hand_over(notifier.notify)
     remote.on_change = loop.mark

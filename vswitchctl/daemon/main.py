@@ -77,7 +77,9 @@ def run(settings: Settings, switch: Switch) -> None:
         apps = load_apps()
         # Import the compiler plugins early, so that two threads never import modules at once.
         load_hooks(CompileHooks)
-        acl_log = AclLog(store.read, journal=recorder.journal)
+        acl_log = AclLog(
+            store.read, journal=recorder.journal, host=settings.host, installed=notifier.installed_holders
+        )
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
         loop = create_loop(
             switch=switch,

@@ -28,6 +28,7 @@ from vswitchctl.logs import about
 from vswitchctl.migration.history import MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
@@ -35,6 +36,7 @@ from vswitchctl.model.topology import EndpointNode, split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -63,7 +65,7 @@ _Key = tuple[str, str]
 class _IncomingInterface:
     """An interface of an incoming VM whose conntrack entries must be copied from the source host.
 
-    - `end` is the name of the interface.
+    - `holder` is the interface, and `zone` is the conntrack zone that the copies so far went into.
     - `emptied` is true once old entries have been flushed from the interface's conntrack zone.
     - `reading` is the ID of the latest copy.
     - `read` is the time of the latest copy, from time.monotonic().
@@ -71,8 +73,8 @@ class _IncomingInterface:
     - `since` is the time at which the final copy first failed.
     """
 
-    topology: str
-    end: str
+    holder: Holder
+    zone: int
     source: str
     emptied: bool = False
     reading: str = ""
@@ -82,7 +84,11 @@ class _IncomingInterface:
 
     @property
     def owner(self) -> Owner:
-        return Owner(self.topology, f"interfaces/{self.end}")
+        return self.holder.owner
+
+    @property
+    def end(self) -> str:
+        return self.holder.interface
 
 
 @dataclass(slots=True)
@@ -135,10 +141,10 @@ class ConnectionReceiver:
                 if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
                 source = last_move.host
-            for end, _ in _zones(intent.get(guest.topology), guest.node):
+            for holder, zone in _zones(intent.get(guest.topology), guest.node):
                 with self._lock:
                     self._coming.setdefault(
-                        (guest.topology, end), _IncomingInterface(guest.topology, end, source)
+                        (guest.topology, holder.interface), _IncomingInterface(holder, zone, source)
                     )
 
     def follow(self, guests: Collection[Guest]) -> None:
@@ -191,12 +197,16 @@ class ConnectionReceiver:
         """Run the connection transfers that are due, and return whether all transfers succeeded."""
         intent, expected, all_replied = self.read(), self.expected(), True
         for guest in (vm for vm in guests if (vm.topology, vm.node) in expected):
-            for end, zone in _zones(intent.get(guest.topology), guest.node):
-                interface = self._coming.get((guest.topology, end))
+            for holder, zone in _zones(intent.get(guest.topology), guest.node):
+                key = guest.topology, holder.interface
+                interface = self._coming.get(key)
                 if interface is None:
                     continue
+                if (interface.holder, interface.zone) != (holder, zone):  # The earlier copies are useless.
+                    interface = self._coming[key] = _IncomingInterface(holder, zone, interface.source)
                 # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
-                is_ready = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
+                has_zone = self._has_zone(interface)
+                is_ready = guest.ported and has_zone
                 is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
                 if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
                     replied = self._try_transfer(interface, zone, is_local)
@@ -204,12 +214,15 @@ class ConnectionReceiver:
                     is_done |= is_local and (replied or _has_timed_out(interface))
                 if is_done:
                     # The VM did not arrive, so delete the conntrack entries that were copied for it.
-                    if guest.at != self.loop.host:
+                    if has_zone and guest.at != self.loop.host:
                         self._flush_zone(interface, zone)
                     with self._lock:
-                        del self._coming[guest.topology, end]
+                        del self._coming[key]
                         self._news = True
         return all_replied
+
+    def _has_zone(self, interface: _IncomingInterface) -> bool:
+        return self.loop.snapshot().holders.has_zone(interface.zone, interface.holder)
 
     def _flush_zone(self, interface: _IncomingInterface, zone: int) -> None:
         table = connection_table(self.loop, self.appctl)
@@ -254,8 +267,8 @@ class ConnectionReceiver:
     def _transfer(self, interface: _IncomingInterface, zone: int, is_local: bool) -> Transfer | None:
         """Fetch an interface's conntrack entries from the source host, and inject them on this host.
 
-        Return None if this host has no bridge yet. Raise Unreachable, NotFound or ApplyError if the transfer
-        fails.
+        Return None if this host has no bridge yet, or if the zone has passed to another holder. Raise
+        Unreachable, NotFound or ApplyError if the transfer fails.
         """
         began = time.monotonic()
         table = connection_table(self.loop, self.appctl)
@@ -267,8 +280,10 @@ class ConnectionReceiver:
             table.empty(zone)
             interface.emptied = True
         reading, changes = request_connections(
-            self.peers, interface.source, interface.topology, interface.end, interface.reading
+            self.peers, interface.source, interface.holder, interface.reading
         )
+        if not self._has_zone(interface):
+            return None
         table.end(zone, changes.ended)
         reasons = table.inject(zone, changes.connections)
         interface.fading = fading(interface.fading, changes)
@@ -279,8 +294,9 @@ class ConnectionReceiver:
         )
         interface.reading, interface.read = reading.reading, time.monotonic()
         return Transfer(
-            (interface.topology, split_end(interface.end)[0]), zone, changes, missing_connections, reasons,
-            whole=not reading.since, last=is_local, at=interface.read, seconds=interface.read - began,
+            (interface.owner.topology, split_end(interface.end)[0]), zone, changes, missing_connections,
+            reasons, whole=not reading.since, last=is_local, at=interface.read,
+            seconds=interface.read - began,
         )  # fmt: skip
 
     def _release_renewed_zones(self) -> None:
@@ -317,8 +333,9 @@ def _has_timed_out(interface: _IncomingInterface) -> bool:
     return True
 
 
-def _zones(stored: Stored | None, node: str) -> Iterator[tuple[str, int]]:
+def _zones(stored: Stored | None, node: str) -> Iterator[tuple[Holder, int]]:
     """Return (interface, conntrack zone) for each interface of a node that has a conntrack zone."""
     if stored is not None and isinstance(endpoint := stored.topology.nodes.get(node), EndpointNode):
         ends = (f"{node}:{name}" for name in endpoint.interfaces)
-        yield from ((end, stored.zones[end]) for end in ends if end in stored.zones)
+        for end in (end for end in ends if end in stored.zones):
+            yield holder_of(stored.topology, f"interfaces/{end}"), stored.zones[end]

@@ -32,6 +32,7 @@ __all__ = [
     "cookie",
     "priority",
     "table_id",
+    "with_reset_counts",
 ]
 
 FlowKey = bytes
@@ -69,6 +70,14 @@ def priority(key: FlowKey) -> int:
 
 def cookie(value: FlowValue) -> int:
     return int.from_bytes(value[:8], "big")
+
+
+def with_reset_counts(value: FlowValue) -> FlowValue:
+    """Set the flag OFPFF_RESET_COUNTS, with which a flow does not take over the counters of its predecessor.
+
+    See OpenFlow 1.4.1 section 7.3.4.1.
+    """
+    return value[:13] + bytes([value[13] | 1 << 2]) + value[14:]
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):

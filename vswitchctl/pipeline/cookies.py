@@ -23,6 +23,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
 
 __all__ = [
+    "BLOCKED_RULE",
     "LEARNED_RULE",
     "MAGIC",
     "MASK",
@@ -30,6 +31,7 @@ __all__ = [
     "AclCookie",
     "beginning",
     "cookie",
+    "is_blocked",
     "is_learned",
     "is_ours",
     "owners_of",
@@ -49,6 +51,9 @@ LEARNED_RULE = 0xFFFF
 
 The switch adds learned flows by itself, so the daemon must not delete them as stale.
 """
+
+BLOCKED_RULE = 0xFFFE
+"""The reserved rule number of a flow that drops packets because its owner cannot use its conntrack zone."""
 
 
 def _hash_owner(owner: Owner) -> int:
@@ -101,6 +106,10 @@ def is_learned(value: int) -> bool:
     return is_ours(value) and rule_number(value) == LEARNED_RULE
 
 
+def is_blocked(value: int) -> bool:
+    return is_ours(value) and rule_number(value) == BLOCKED_RULE
+
+
 class AclCookie(NamedTuple):
     """An ACL rule and the cookie of its flows. `number` is the rule's position in the ACL, starting at 1."""
 
@@ -144,6 +153,8 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
     if owner is None:
         return None
     rule = owners.get(value, owner)
+    if rule is owner and is_blocked(value):
+        return owner, 0
     return owner, rule_number(value) if rule is owner else int(rule.entity.rpartition("/")[2])
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, cookie, table_id
 from vswitchctl.pipeline.actions import load
-from vswitchctl.pipeline.cookies import without_rule
+from vswitchctl.pipeline.cookies import BLOCKED_RULE, without_rule
 from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO, NAT_IN, NAT_OUT
 
@@ -48,9 +50,13 @@ def zone_uses(flows: FlowTable) -> set[ZoneUse]:
     return {use for use in uses if use is not None}
 
 
-def block_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
-    """Return a copy of `flows` that drops packets instead of assigning them to these conntrack zones."""
-    return {
-        key: value[:_INSTRUCTIONS_OFFSET] if (use := zone_use(key, value)) and use[0] in zones else value
-        for key, value in flows.items()
+def block_zones(flows: FlowTable, uses: Collection[ZoneUse]) -> FlowTable:
+    """Return a copy of `flows` in which these uses of conntrack zones are replaced with drops.
+
+    A replaced flow gets a marked cookie, so that a trace does not blame an ACL or a NAT rule for the drop.
+    """
+    return flows | {
+        key: (use[1] | BLOCKED_RULE).to_bytes(8, "big") + value[8:_INSTRUCTIONS_OFFSET]
+        for key, value in select_zone_flows(flows).items()
+        if (use := zone_use(key, value)) is not None and use in uses
     }

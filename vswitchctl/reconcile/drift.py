@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
+from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, cookie
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import DesiredState, Owner
-from vswitchctl.pipeline.cookies import RULE_BITS
+from vswitchctl.pipeline.cookies import RULE_BITS, is_blocked
 from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Pass, PassChanges
 
@@ -167,7 +167,11 @@ def _drifted_flow_values(
 
     Flows that vswitchctl itself is updating are skipped.
     """
-    changed = {key: wanted for key, (_, wanted) in delta.change.items()}
+    changed = {
+        key: wanted
+        for key, (found, wanted) in delta.change.items()
+        if not is_blocked(cookie(found)) and not is_blocked(cookie(wanted))
+    }
     for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
         if not gone and not come:
             yield word, flows.values()

@@ -15,6 +15,7 @@ from vswitchctl.drivers.openflow.driver import SESSION_TIMEOUT
 from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.model.flow import FlowKey, FlowTable, PartedTable, cookie, table_id
 from vswitchctl.model.meter import MeterTable, limits_packet_ins, supported_meters
+from vswitchctl.model.state.holders import BridgeHolders
 from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.pipeline.cookies import rule_number, without_rule
 from vswitchctl.pipeline.tables import PUNT, RULE_TABLES
@@ -23,6 +24,7 @@ from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
+from vswitchctl.reconcile.released_state import ReleasedState
 from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
 from vswitchctl.time_scale import scaled
 
@@ -93,6 +95,7 @@ class FlowPass:
         zones are in use.
         """
         self._plan(desired, {*existing, *bridges})
+        self._recheck_lost_zones()
         for bridge in bridges:
             try:
                 self._update_meters(bridge)
@@ -133,22 +136,35 @@ class FlowPass:
         """
         return [bridge for bridge in self._held() if bridge not in self._desired.flows]
 
-    def _keep_held_zones_closed(self) -> None:
-        """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
+    def _keep_held_zones_closed(self) -> set[int]:
+        """Return and report the waiting zones that a topology still uses although it does not compile."""
+        kept = set[int]()
         for held in self._held():
             # Skip unreachable bridges, because no conntrack zone is reused while a bridge is unreachable.
             if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
-            for bridge, uses in list(self._handover.waiting.items()):
-                if bridge != held and any(zone in used for zone, _ in uses):
-                    del self._handover.waiting[bridge]
+            for bridge, uses in self._handover.waiting.items():
+                if bridge != held and (zones := used.intersection(zone for zone, _ in uses)):
+                    kept |= zones
                     topology = self._desired.ovs.bridges[held].owner.topology
                     reason = (
                         f"a required conntrack zone is still used by topology '{topology}'. That topology "
                         "cannot release the zone, because the topology cannot be compiled"
                     )
                     self._bridge_failed(bridge, reason)
+        return kept
+
+    def _recheck_lost_zones(self) -> None:
+        """Request a full update of the bridges whose flows may use a zone that their user has lost.
+
+        An incremental update would miss these flows if the zone's new holder has the same name.
+        """
+        for bridge, spec in self._desired.ovs.bridges.items() if self._zones.to_block else ():
+            if spec.owner.topology in self._zones.to_block:
+                self.replica.unsettle(bridge)
+                self._previous_flows.pop(bridge, None)
+        self._zones.to_block.clear()
 
     def _plan(self, desired: DesiredState, existing: Collection[str]) -> None:
         self._desired = desired
@@ -160,6 +176,7 @@ class FlowPass:
 
         Parallel updates overlap the time that each bridge spends waiting for the same ovs-vswitchd.
         """
+        self._recheck_lost_zones()
         for bridge in bridges:
             self._run_step(bridge, self._update_meters)
         bridges = [name for name in bridges if name not in self._unreachable_bridges]
@@ -198,14 +215,16 @@ class FlowPass:
         before, read = self._previous_flows.get(bridge, (None, None))
         if before is not None and read is observed:
             if self._update_changed_flows(bridge, target, before, observed):
+                self._handover.waiting.pop(bridge, None)
                 self.replica.settle(bridge, target)
                 return
             # Fetch the flows again, because the incremental update may have replaced the cache entry.
             observed = self.replica.flows(bridge)
         whole = target.whole
-        if observed.owned != whole:
-            is_open = self._prepare_unused_zones(bridge, self._zones.given(whole, observed.owned))
-            desired = whole if is_open else self._handover.closed(bridge, whole, observed.owned)
+        uses = zone_uses(whole)
+        self._prepare_unused_zones(bridge, uses)
+        desired = self._handover.closed(bridge, whole, uses)
+        if desired is not whole or observed.owned != whole:
             self._make(bridge, desired, observed.owned, observed.foreign, whole=True)
             if desired is not whole or self.replica.flows(bridge).owned != desired:
                 return
@@ -222,7 +241,7 @@ class FlowPass:
         conflicts = (
             key for key in new if key not in old and (key in observed.owned or key in observed.foreign)
         )
-        if any(conflicts) or not self._prepare_unused_zones(bridge, self._zones.given(new, old)):
+        if any(conflicts) or not self._prepare_unused_zones(bridge, zone_uses(new)):
             return False
         self._make(bridge, new, old, {})
         installed = self.replica.flows(bridge)
@@ -350,6 +369,8 @@ class FlowPass:
                 return True
             if self._zones.had_another(uses) or not self._zones.seen.issuperset(self._existing):
                 return False
+            if self._zones.grantable(uses) != uses:
+                return False
             try:
                 self._flush(uses, [bridge])
             except RetryableError:  # `open_zones()` retries the conntrack flush later.
@@ -372,25 +393,42 @@ class FlowPass:
             self._openflow.flush_zones(bridge, sorted(zone for zone, _ in uses))
         self._zones.flushed(uses)
 
-    def open_zones(self, ovs: Ovs) -> None:
-        """Flush the conntrack zones that have passed to new interfaces, and install their new flows.
+    def updated_bridges(self) -> set[str]:
+        """Return the bridges on which this pass has installed the flows of the current topologies."""
+        return set(self._reachable_bridges()).difference(self._held())
 
-        Delete obsolete bridges before calling this method, because their flows may still use the zones.
+    def clear_released_state(self, bridge: str, released: BridgeHolders, current: BridgeHolders) -> bool:
+        """Delete what a bridge has learned or counted for former holders. Return True on success."""
+        state = ReleasedState(self._openflow, self.replica, bridge, released, current)
+        self._run_step(bridge, lambda _: state.clear())
+        if bridge in self._unreachable_bridges:
+            self.replica.forget(bridge)
+        return bridge not in self._unreachable_bridges
+
+    def open_zones(self, ovs: Ovs) -> None:
+        """Flush the conntrack zones that have passed to new holders, and install their flows.
+
+        Each interface or router that stays blocked is recorded as failed. Delete obsolete bridges before
+        calling this method, because their flows may still use the zones.
         """
         if self._handover.waiting:
-            self._keep_held_zones_closed()
-        waiting = sorted(self._handover.waiting)
-        if not waiting:
-            return
-        # Do not flush a conntrack zone twice, because another bridge may already have started to use it.
-        uses = self._zones.not_flushed(self._handover.uses())
+            self._flush_waiting_zones(ovs)
+        for bridge, uses in sorted(self._handover.waiting.items()):
+            for use in sorted(uses):
+                self._bridge_failed(bridge, self._explain_block(use), self._desired.cookies.get(use[1]))
+
+    def _flush_waiting_zones(self, ovs: Ovs) -> None:
+        held_zones, waiting = self._keep_held_zones_closed(), sorted(self._handover.waiting)
         try:
             for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
                 self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
+            # A zone that was flushed for one bridge is not flushed again, because it may be in use already.
+            uses = {use for use in self._zones.grantable(self._handover.uses()) if use[0] not in held_zones}
             blocker = self._old_users(ovs) if self._zones.had_another(uses) else ""
             if blocker:
                 raise Unreachable(f"cannot reuse a conntrack zone yet: {blocker}")
-            self._flush(uses, waiting)
+            if uses:
+                self._flush(uses, waiting)
         except RetryableError as error:
             # Record the error only for reachable bridges, as unreachable bridges already have an error.
             for bridge in (name for name in waiting if name not in self._unreachable_bridges):
@@ -398,6 +436,20 @@ class FlowPass:
             return
         for bridge in waiting:
             self._run_step(bridge, self._update_flows)
+
+    def _explain_block(self, use: ZoneUse) -> str:
+        """Say why a user of a zone is blocked. Tenants read the text, so it does not name the other user."""
+        owner = self._desired.cookies.get(use[1])
+        name = owner.entity.replace("s/", " ", 1) if owner is not None else "an interface or router"
+        if self._zones.is_contested(use):
+            return (
+                f"{name} is blocked, because another interface or router on this host has the same conntrack "
+                f"zone {use[0]}. To assign a free zone, apply the topology's file again"
+            )
+        return (
+            f"{name} is blocked until the daemon has flushed the old connections from its conntrack zone "
+            f"{use[0]}"
+        )
 
     def _reachable_bridges(self) -> list[str]:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]

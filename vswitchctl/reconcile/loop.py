@@ -13,28 +13,34 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import inf
+from pathlib import Path
 from typing import Final, Protocol
 
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.host_protection import DeviceProtection
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.reconcile.backoff import BackOff
+from vswitchctl.reconcile.bridge_holders import BridgeNumbers
 from vswitchctl.reconcile.device_pass import DevicePass
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.handle import LoopHandle, RemoteLoops
+from vswitchctl.reconcile.holder_file import HolderFile
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
-from vswitchctl.reconcile.reused_zones import Zones, freed_zones
+from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.queries.number_holders import HostZones
 
 TUNNEL_STARTUP_TIMEOUT: Final = scaled(5.0)
 """A new tunnel has this many seconds to come up before it counts as failed.
@@ -127,19 +133,23 @@ class Loop:
         remote: RemotePasses | None = None,
         query_timeout: float = -1,
         replica: FlowReplica | None = None,
+        holders_dir: Path | None = None,
     ) -> None:
         """Create the reconcile loop of a host or a remote switch.
 
         - `remote` runs the loops of the remote switches that this host manages.
         - `query_timeout` is how many seconds a query waits for a running pass, or -1 for no limit.
         - `replica` is an existing flow cache to reuse, which may already be loading flows.
+        - `holders_dir` is the directory that keeps the holders of numbers across restarts.
         """
         self.store = store
         self.state = state
         self.host, self.netlink, self.ovs, self.domains = state.host, state.netlink, state.ovs, state.domains
         self.openflow = openflow
         self.remote = remote
-        self.zones = Zones()
+        self.zones = Zones(HolderFile(holders_dir, "zones"))
+        self._declared_zones = Latest(HostZones, HostZones.inputs)
+        self._numbers = BridgeNumbers(HolderFile(holders_dir, "bridges"))
         self.replica = replica or FlowReplica(openflow)
         self.preview = Preview(state, self.replica)
         self.lock = state.lock
@@ -189,7 +199,7 @@ class Loop:
                 step=self._step,
                 facts=self.state.submitted,
                 failed_ports=self.failed_ports,
-                zone_users=self.zones.users,
+                holders=InstalledHolders(self.zones.holders, self._numbers.holders),
                 dirty_bridges=self.replica.dirty(),
                 hang=self.lock.hang(),
             )
@@ -364,6 +374,7 @@ class Loop:
             self.remote.follow(full_intent)
         flows = FlowPass(self.openflow, self.replica, self.zones, self._begin, self.lock.progress)
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
+        self.zones.follow(self._declared_zones(intent, self.host), set(devices.desired.faults))
         devices.add()
         # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
         if is_switch_over(self._known, intent):
@@ -375,8 +386,10 @@ class Loop:
             devices.update_services()
             flows.correct(devices.desired, devices.ovs.owned.bridges)
         devices.remove()
+        self._numbers.hand_over(
+            intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
+        )
         flows.open_zones(self.ovs)
-        self.zones.release(freed_zones(self._known, intent))
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
         if devices.overtaken:

@@ -1,13 +1,13 @@
-"""Flush a conntrack zone before reusing it, so that an interface never inherits old connections.
+"""Flush a conntrack zone before reusing it, so that an interface or router never inherits old connections.
 
-A previously unused zone is flushed before the first flows use it. A zone that belonged to another interface
-is reassigned in three steps:
+A previously unused zone is flushed before the first flows use it. A zone that belonged to another holder is
+reassigned in three steps:
 
 1. The reconcile pass updates all flows, but the flows that would use the zone drop their packets.
-2. When no bridge uses the zone for the old interface any more, the pass flushes the zone.
-3. The pass installs the flows that use the zone for the new interface.
+2. When no bridge uses the zone for the old holder any more, the pass flushes the zone.
+3. The pass installs the flows that use the zone for the new holder.
 
-If a pass is interrupted, the new interface stays blocked, and the next pass repeats the steps.
+If a pass is interrupted, the new holder stays blocked, and the next pass repeats the steps.
 """
 
 from __future__ import annotations
@@ -17,108 +17,145 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state.intent import Intent, zone_entity
-from vswitchctl.model.state.resources import OvsBridgeSpec, Owner
+from vswitchctl.model.state.holders import NOBODY, Holder
+from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.zones import ZoneUse, block_zones, select_zone_flows, zone_uses
+from vswitchctl.pipeline.zones import ZoneUse, block_zones, zone_uses
+from vswitchctl.reconcile.holder_file import HolderFile
+from vswitchctl.topology.queries.number_holders import HostZones
 
-DELETED_USER: Final = 0
-"""This value replaces the cookie of a deleted interface. No flow of vswitchctl has it as its cookie."""
+NO_USER: Final = 0
+"""This value replaces the cookie of a user that has lost its zone. No flow of vswitchctl has this cookie."""
 
 
-@dataclass(slots=True)
+def _find(holders: Collection[Holder], user: int) -> Holder | None:
+    return next((holder for holder in holders if cookie(holder.owner) == user), None)
+
+
 class Zones:
-    """Tracks which interface uses each conntrack zone.
+    """Tracks whose connections are in each conntrack zone.
 
-    `users` maps each zone to its interface, which is identified by an OpenFlow cookie. After a restart, the
-    daemon rebuilds this mapping by scanning the flows of each bridge. `seen` lists the bridges that have been
-    scanned.
+    The installed flows name the *user* of a zone by its cookie, which is only a hash of names. The file
+    therefore records the holder for which each zone was flushed. A user without a record is assumed to be
+    unchanged, so that an upgrade from a release that kept no records ends no connections.
     """
 
-    # Never modify `users` in place, because other threads may be reading it. Assign a new mapping.
-    users: Mapping[int, int] = field(default_factory=dict)
-    seen: set[str] = field(default_factory=set)
+    def __init__(self, file: HolderFile | None = None) -> None:
+        self.holders: Mapping[int, Holder] = {}
+        """The holder of each known zone. Other threads read it, so it is replaced instead of modified."""
+        self.seen: set[str] = set()
+        """The bridges whose flows have been scanned since the daemon started."""
+        self.to_block: set[str] = set()
+        """The topologies that have lost a zone, but may still have flows that use it."""
+        self._users: dict[int, int] = {}
+        self._file = file or HolderFile()
+        self._records: dict[int, Holder] = dict(self._file.read())
+        self._declared: HostZones | None = None
+        self._frozen: Collection[str] = ()
+
+    def follow(self, declared: HostZones, frozen: Collection[str] = ()) -> None:
+        """Take each zone from its user, unless the topologies still declare the same holder for it.
+
+        The topologies in `frozen` keep their zones, because they do not compile and so keep their flows.
+        """
+        if declared is not self._declared or frozen != self._frozen:
+            self._declared, self._frozen = declared, frozen
+            self._review(self._users)
 
     def learn_users(self, bridge: str, flows: FlowTable) -> None:
-        """Scan a bridge's flows to find out which interface uses each conntrack zone.
+        """Find the user of each conntrack zone in a bridge's flows, unless the bridge has been scanned."""
+        if bridge in self.seen:
+            return
+        self.seen.add(bridge)
+        uses = zone_uses(flows)
+        for zone, user in uses:
+            if self._users.setdefault(zone, user) != user:
+                self._users[zone] = NO_USER  # The zone has the connections of two users.
+                self.to_block.update(claim.owner.topology for claim in self._claims(zone))
+        if uses:
+            self._review({zone for zone, _ in uses})
 
-        Do nothing if the bridge has already been scanned.
-        """
-        if bridge not in self.seen:
-            self.seen.add(bridge)
-            new_users: dict[int, int] = {}
-            for zone, user in zone_uses(flows):
-                new_users.setdefault(zone, user)
-            if new_users:
-                self.users = {**new_users, **self.users}
+    def _claims(self, zone: int) -> tuple[Holder, ...]:
+        return () if self._declared is None else self._declared.claims(zone)
 
-    def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
-        """Find the conntrack zones whose owner would change if the desired flows were installed.
-
-        Return a set of (zone, new interface) pairs.
-        """
-        if desired == observed:
-            return set()
-        entering = select_zone_flows(desired).items()
-        return self.not_flushed(zone_uses({key: to for key, to in entering if observed.get(key) != to}))
+    def _review(self, zones: Collection[int]) -> None:
+        """Confirm or revoke the users of these zones, and save the confirmed holders."""
+        if self._declared is None:
+            return
+        holders = dict(self.holders)
+        for zone in zones:
+            user, record = self._users[zone], self._records.get(zone)
+            holders[zone] = NOBODY
+            if user == NO_USER:
+                continue
+            claim = _find(self._declared.claims(zone), user)
+            former = record if record is not None and cookie(record.owner) == user else claim
+            if former is not None and former.owner.topology in self._frozen:
+                holders[zone] = former
+            elif claim is not None and claim in self._declared.entitled(zone) and claim.continues(former):
+                holders[zone] = claim
+            else:
+                # The record stays until the flush, so that a restart in between gives the same result.
+                self._users[zone] = NO_USER
+                if claim is not None:
+                    self.to_block.add(claim.owner.topology)
+        confirmed = {zone: holders[zone] for zone in zones if holders[zone] is not NOBODY}
+        if not confirmed.items() <= self._records.items():
+            self._records |= confirmed
+            self._file.write(self._records.items())
+        self.holders = holders
 
     def not_flushed(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
-        """Return the (conntrack zone, interface) pairs that still need a conntrack flush.
+        """Return the uses that must wait for a flush, because the zone does not belong to their user yet."""
+        return {(zone, user) for zone, user in uses if self._users.get(zone) != user}
 
-        A flush is needed unless the zone already belongs to that interface.
-        """
-        return {(zone, user) for zone, user in uses if self.users.get(zone) != user}
+    def is_contested(self, use: ZoneUse) -> bool:
+        """Check whether a zone must not pass to a user, because another holder claims it on this host."""
+        zone, user = use
+        entitled = () if self._declared is None else self._declared.entitled(zone)
+        current = self._users.get(zone, NO_USER)
+        if current != user and _find(entitled, current) is not None:
+            return True
+        return bool(entitled) and _find(entitled, user) is None
+
+    def grantable(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
+        """Return the uses that a flush would satisfy now, with at most one user for each zone."""
+        waiting = sorted(use for use in self.not_flushed(uses) if not self.is_contested(use))
+        return set(dict(waiting).items())
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
-        """Record the new owner of each flushed conntrack zone. `uses` holds (zone, interface) pairs."""
-        self.users = {**self.users, **dict(uses)}
-
-    def release(self, uses: Collection[ZoneUse]) -> None:
-        """Make sure that the zones of deleted interfaces are flushed before their next use.
-
-        The next interface can have the same name, and therefore the same cookie, as the deleted one.
-        """
-        released = {zone: DELETED_USER for zone, user in uses if self.users.get(zone) == user}
-        if released:
-            self.users = {**self.users, **released}
+        """Record the new user of each flushed conntrack zone, before its flows are installed."""
+        for zone, user in uses:
+            self._users[zone] = user
+            self._records.pop(zone, None)
+        self._review([zone for zone, _ in uses])
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
-        """Return whether any of the given conntrack zones has already been used by an interface."""
-        return any(zone in self.users for zone, _ in uses)
+        """Return whether any of the given conntrack zones has had a user before."""
+        return any(zone in self._users for zone, _ in uses)
 
 
 @dataclass(slots=True)
 class Handover:
-    """Tracks the conntrack zones that are reassigned to another interface in one reconcile pass.
+    """Tracks the conntrack zones that are reassigned in one reconcile pass.
 
-    A zone's old connections must be flushed before the new interface uses the zone. `waiting` maps each
-    bridge to the (zone, new interface) pairs that still need a flush.
+    `waiting` maps each bridge to the uses whose flows are blocked until the zone has been flushed.
     """
 
     zones: Zones
     waiting: dict[str, set[ZoneUse]] = field(default_factory=dict)
 
-    def closed(self, bridge: str, desired: FlowTable, observed: FlowTable) -> FlowTable:
-        """Return the desired flows, modified to block each conntrack zone that still needs a flush."""
-        reassigned = self.zones.given(desired, observed)
-        if not reassigned:
+    def closed(self, bridge: str, desired: FlowTable, uses: Collection[ZoneUse]) -> FlowTable:
+        """Return the desired flows, modified to block each of the `uses` that still needs a flush."""
+        blocked = self.zones.not_flushed(uses)
+        if not blocked:
+            self.waiting.pop(bridge, None)
             return desired
-        self.waiting[bridge] = reassigned
-        return block_zones(desired, {zone for zone, _ in reassigned})
+        self.waiting[bridge] = blocked
+        return block_zones(desired, blocked)
 
     def uses(self) -> set[ZoneUse]:
-        return {use for reassigned in self.waiting.values() for use in reassigned}
-
-
-def freed_zones(before: Intent, now: Intent) -> set[ZoneUse]:
-    """Return the conntrack zones that were taken from their interfaces or routers, with the former users."""
-    freed: set[ZoneUse] = set()
-    for name, stored in before.items():
-        kept = now[name].zones if name in now else {}
-        if kept is not stored.zones:
-            lost = stored.zones.items() - kept.items()
-            freed.update((zone, cookie(Owner(name, zone_entity(user)))) for user, zone in lost)
-    return freed
+        return {use for blocked in self.waiting.values() for use in blocked}
 
 
 def pick_bridge_per_datapath(datapaths: Mapping[str, str]) -> list[str]:

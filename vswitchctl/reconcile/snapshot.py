@@ -12,9 +12,9 @@ from typing import Any, Final, Generic, TypeVar, cast
 
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.model.state.domains import VmAdmission
-from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.holders import InstalledHolders
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.state.target_probes import ProbeKey
-from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.reconcile.passes import Pass, PassStep
 from vswitchctl.reconcile.watchdog import Activity
 
@@ -63,8 +63,8 @@ class Snapshot:
 
     New ports that are still starting up are not included.
     """
-    zone_users: Mapping[int, int] = field(default_factory=dict)
-    """Maps each conntrack zone to its interface. An interface is identified by its OpenFlow cookie."""
+    holders: InstalledHolders = field(default_factory=InstalledHolders)
+    """The holders whose connections, learned flows and counters are on the switch."""
     dirty_bridges: int = 0
     """The number of bridges whose OpenFlow flows must be read from the switch again."""
     hang: Activity | None = None
@@ -76,7 +76,3 @@ class Snapshot:
         Return `fact.default` if no value has been sent.
         """
         return fact.value_in(self.facts)
-
-    def has_zone(self, zone: int, interface: Owner) -> bool:
-        """Return whether the interface owns the conntrack zone, which implies that the zone was flushed."""
-        return self.zone_users.get(zone) == cookie(interface)

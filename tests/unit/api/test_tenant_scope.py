@@ -149,6 +149,13 @@ def test_the_log_has_what_its_interfaces_met(red: httpx.Client) -> None:
     assert red.get("/acls/log", params={"after": 2}).json() == []
 
 
+def test_a_tenant_does_not_read_the_records_of_a_former_owner_of_its_names(api: ServedTls) -> None:
+    scope = TenantScope(api.service, tenant_name("red"), Scopes())
+    for record in (api.service.log_lines[1], api.service.migration_views[0]):
+        own, former = (record.model_copy(update={"tenant": tenant}) for tenant in ("red", "blue"))
+        assert scope.views([former, own]) == (own,)
+
+
 def test_lines_of_others_neither_show_nor_end_a_wait(api: ServedTls) -> None:
     """A log with lines of others, and then nothing: the second question is about what comes after them."""
     asked: list[int] = []

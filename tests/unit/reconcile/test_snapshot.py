@@ -6,8 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.support.samples.acl_lan import lan
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs, OvsState, Owner
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import cookie
@@ -15,8 +17,11 @@ from vswitchctl.reconcile.host_state import HostState, StatusReporter
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.remote.switches import NoKernel, ReadOnlyIntentStore
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES, Fact
+from vswitchctl.topology.queries.number_holders import HostZones, holder_of
 
 INTERFACE = Owner("site", "interfaces/web:eth0")
+TOPOLOGY = lan({})
+HOLDER = holder_of(TOPOLOGY, "interfaces/e0:i")
 EMPTY_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 
 
@@ -29,10 +34,11 @@ def test_a_snapshot_does_not_see_later_changes() -> None:
     loop = idle_loop()
     before = loop.snapshot()
     loop.submit(TRANSFERRED_ZONES, frozenset({7}))
-    loop.zones.flushed([(7, cookie(INTERFACE))])
+    loop.zones.follow(HostZones({"lan": Stored(TOPOLOGY, 1, {}, zones={"e0:i": 7})}, ""))
+    loop.zones.flushed([(7, cookie(HOLDER.owner))])
     after = loop.snapshot()
-    assert not before.fact(TRANSFERRED_ZONES) and not before.has_zone(7, INTERFACE)
-    assert after.fact(TRANSFERRED_ZONES) == {7} and after.has_zone(7, INTERFACE)
+    assert not before.fact(TRANSFERRED_ZONES) and not before.holders.has_zone(7, HOLDER)
+    assert after.fact(TRANSFERRED_ZONES) == {7} and after.holders.has_zone(7, HOLDER)
     assert loop.preview.facts(EMPTY_SWITCH, loop.netlink.read()).carried == {7}
 
 

@@ -93,12 +93,21 @@ def leaving(
             )
         ),
     ] = "",
+    holder: Annotated[
+        str,
+        Query(
+            description=(
+                "Return the entries only if the interface has this holder on the host. The value has the "
+                "form TENANT/NETWORK/DOMAIN."
+            )
+        ),
+    ] = "",
 ) -> Leaving:
     """Return the conntrack entries of an interface for the destination host of a live migration.
 
     The entries have a format that the destination host can add to its own conntrack table.
     """
-    return host.outgoing.leaving(topology, interface, since)
+    return host.outgoing.leaving(topology, interface, since, holder)
 
 
 @router.delete("", operation_id="flush_connections")

@@ -10,11 +10,14 @@ from functools import cached_property
 from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.device_names import service_end
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.state.holders import BridgeNumber, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
 from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
+from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
 from vswitchctl.topology.similar_names import suggest_name
 
 
@@ -36,7 +39,8 @@ class Scope:
 class HostNames:
     """Translates between names and numeric IDs, such as port numbers and VLAN tags, on one host.
 
-    `towards` maps each tunnel port to the bridge at the other end of the tunnel.
+    `towards` maps each tunnel port to the bridge at the other end of the tunnel. With `installed`, the state
+    that a former holder has left under a number is not attributed to the new holder.
     """
 
     intent: Intent
@@ -45,6 +49,7 @@ class HostNames:
     ofports: Mapping[PortKey, int]
     host: str = ""
     towards: Mapping[PortKey, str] = field(default_factory=dict)
+    installed: InstalledHolders | None = None
 
     def beside(self, other: HostNames) -> HostNames:
         """Return a copy of these lookup tables with the bridges and ports of a second host added.
@@ -141,10 +146,11 @@ class HostNames:
 
     @cached_property
     def _tags(self) -> Mapping[str, Mapping[int, str]]:
-        return {
-            name: {tag: network for network, tag in stored.tags.items()}
-            for name, stored in self.intent.items()
-        }
+        return {name: networks_by_tag(stored) for name, stored in self.intent.items()}
+
+    @cached_property
+    def _zones(self) -> HostZones:
+        return HostZones(self.intent, self.host)
 
     @cached_property
     def _ports(self) -> Mapping[str, Mapping[int, str]]:
@@ -194,17 +200,36 @@ class HostNames:
             raise NotFound(f"bridge '{name}' does not exist", _suggest_names(name, self.bridges, "bridges"))
         return self.bridges[name]
 
+    @cached_property
+    def zone_holders(self) -> Mapping[int, Holder]:
+        """Map each conntrack zone of this host's endpoints and routers to the holder of its connections."""
+        holders = {zone: self._zones.holder(zone, self.installed) for zone in self._zones.present}
+        return {zone: holder for zone, holder in holders.items() if holder is not None}
+
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
-        """Find the interface that uses a conntrack zone. Return None if the zone is unused.
+        """Find the interface that uses a conntrack zone on the host of a bridge, or return None.
 
         The result is (interface, rule number), and the rule number is always 0.
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
-        ends = {} if stored is None else {number: end for end, number in stored.zones.items()}
-        if stored is None or zone not in ends:
+        if stored is None:
             return None
-        return Owner(stored.topology.name, f"interfaces/{ends[zone]}"), 0
+        name = stored.topology.name
+        if bridge in self.here[name]:
+            holder = self._zones.holder(zone, self.installed)
+        else:
+            holder = HostZones({name: stored}, placement(stored.topology).get(bridge) or stored.home).holder(
+                zone
+            )
+        return (holder.owner, 0) if holder and holder.interface and holder.owner.topology == name else None
+
+    def is_inherited(self, bridge: str, number: BridgeNumber, entity: str) -> bool:
+        """Check whether a bridge still has the state of a predecessor under a number of `entity`."""
+        stored = self.intent.get(self.bridge(bridge).owner.topology)
+        if stored is None or self.installed is None:
+            return False
+        return self.installed.has_predecessor(bridge, number, holder_of(stored.topology, entity))
 
     def source(self, owner: Owner, rule: int = 0) -> str | None:
         """Return the 'file:line' at which a topology object, or one of its rules, is declared.

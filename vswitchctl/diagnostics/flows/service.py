@@ -53,13 +53,18 @@ class FlowService:
 
         The tables are shared between threads. Raise Unreachable if the host's state cannot be read.
         """
-        last_pass = self._loop.snapshot().last_pass
-        ovs, towards = last_pass.desired.ovs, last_pass.desired.towards
+        snapshot = self._loop.snapshot()
+        ovs, towards = snapshot.last_pass.desired.ovs, snapshot.last_pass.desired.towards
         intent, ofports = self._store.read(), self._loop.ofports()
         names, current_inputs = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
         cached_inputs = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
-        if names is None or not same(cached_inputs, current_inputs) or names.towards != towards:
-            names = HostNames(*current_inputs, self._loop.host, towards)
+        values = towards, snapshot.holders
+        if (
+            names is None
+            or not same(cached_inputs, current_inputs)
+            or (names.towards, names.installed) != values
+        ):
+            names = HostNames(*current_inputs, self._loop.host, *values)
             self._names = weakref.ref(names)
         return names
 

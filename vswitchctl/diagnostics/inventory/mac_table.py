@@ -28,6 +28,7 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.paths import LinkIndex, wires
+from vswitchctl.topology.queries.number_holders import networks_by_tag
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
 """The OpenFlow tables that record learned MAC addresses, blocked MAC addresses and BPDUs.
@@ -128,7 +129,11 @@ class Macs:
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
-        tags = {tag: network for network, tag in stored.tags.items()}
+        tags = {
+            tag: network
+            for tag, network in networks_by_tag(stored).items()
+            if not self._names.is_inherited(bridge, ("tag", tag), f"networks/{network}")
+        }
         for flow in flows:
             view = self._decode_flow(stored, tags, bridge, flow)
             if view is not None and self._matches_query(view) and self._query.kind in (None, view.kind):

@@ -22,6 +22,7 @@ from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import FaultView
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.tables import MTU, ROUTE
+from vswitchctl.topology.queries.number_holders import networks_by_tag
 
 
 class Loss(NamedTuple):
@@ -179,7 +180,7 @@ class Losses:
         return cookies.resolve(self._walk.steps[step].cookie, self._hosts.owners)
 
     def _network(self, exit_: Exit) -> str:
-        return next((name for name, tag in self._source.stored.tags.items() if tag == exit_.tag), "")
+        return networks_by_tag(self._source.stored).get(exit_.tag or 0, "")
 
     def _host(self, bridge: str) -> str:
         return self._hosts.host_of(bridge) or self._hosts.names.host

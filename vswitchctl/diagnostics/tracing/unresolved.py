@@ -9,6 +9,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_WORDS
 from vswitchctl.pipeline.tables import OUTER_LEARNED
+from vswitchctl.topology.queries.number_holders import networks_by_tag
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
@@ -30,5 +31,5 @@ def holder_macs(names: HostNames, walk: Walk, step: int, address: str) -> list[s
     """Return the MAC addresses of all interfaces that share the given virtual IP."""
     stored = names.intent[names.bridge(walk.steps[step].bridge).owner.topology]
     tag = walk.register(NETWORK, step)
-    network = next((name for name, number in stored.tags.items() if number == tag), "")
+    network = networks_by_tag(stored).get(tag, "")
     return [stored.topology.endpoint_mac(end) for end in possible_holders(stored.topology, network, address)]

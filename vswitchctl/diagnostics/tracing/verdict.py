@@ -156,6 +156,11 @@ class Judge(FlowOrigins):
         drop = Drop(self, walk, last, packet, source)
         if is_foreign(step):
             return drop.with_reason("a flow that vswitchctl did not install drops the packet")
+        if cookies.is_blocked(step.cookie) and (cause := self.owner(step)):
+            return drop.with_reason(
+                f"{cause[0].entity.replace('s/', ' ', 1)} is blocked, because its conntrack zone still "
+                "belongs to another interface or router. To see the remedy, run: vswitchctl status"
+            )
         for hooks in load_hooks(TraceHooks).values():
             if step.table in hooks.drops and (decision := hooks.drops[step.table](drop)):
                 return decision

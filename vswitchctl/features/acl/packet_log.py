@@ -15,29 +15,31 @@ from typing import Any
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.holders import NOBODY, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclLogLine
 from vswitchctl.model.views.events import EventKind, EventView, FieldValue, NewEvent
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.pipeline.registers import ZONE
+from vswitchctl.topology.queries.number_holders import HostZones
 
 LOG = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class _LoggingRule:
-    """An ACL rule with logging enabled. `interfaces` maps conntrack zones to interface names."""
+    """An ACL rule with logging enabled."""
 
-    topology: str
+    topology: Topology
     acl: str
     number: int
     rule: Rule
-    interfaces: dict[int, str]
     source: str | None = None
-    audited_zones: frozenset[int] = frozenset()
 
 
 class _TokenBucket:
@@ -66,7 +68,8 @@ class AclLog:
     """Logs the packets that match ACL rules. The class is thread-safe.
 
     `read` returns the stored topologies. For caching to work, it must return the same object until they
-    change.
+    change. `installed` returns the holders whose flows are on the switch of `host`, so that the packets of
+    a former holder are not attributed to its successor.
     """
 
     def __init__(
@@ -74,12 +77,17 @@ class AclLog:
         read: Callable[[], Intent],
         clock: Callable[[], float] = time.monotonic,
         journal: Journal | None = None,
+        host: str = "",
+        installed: Callable[[], InstalledHolders | None] = lambda: None,
     ) -> None:
+        self._host = host
+        self._installed = installed
+        self._zones = Latest(HostZones, HostZones.inputs)
         self._read = read
         self._clock = clock
         self._intent: Intent | None = None
         self._rules: dict[int, _LoggingRule] = {}
-        self._rates: dict[tuple[int, bytes], _TokenBucket] = {}
+        self._rates: dict[tuple[int, bytes, str], _TokenBucket] = {}
         self.journal = journal or Journal()
         self._last = 0
 
@@ -87,10 +95,10 @@ class AclLog:
         """Log a packet that matched an ACL rule, and send no reply. The packet-in thread calls this."""
         logged = self._rule(packet.cookie)
         if logged is not None and logged.rule.log is not None:
-            now = self._clock()
-            rate = self._rates.setdefault((packet.cookie, packet.share), _TokenBucket(now))
+            now, holder = self._clock(), self._holder(logged, packet)
+            rate = self._rates.setdefault((packet.cookie, packet.share, holder.tenant), _TokenBucket(now))
             if rate.allows(logged.rule.log.rate, now):
-                self._write(logged, packet, rate.left_out)
+                self._write(logged, holder, packet, rate.left_out)
                 rate.left_out = 0
         return ()
 
@@ -117,23 +125,29 @@ class AclLog:
                 self._rates = {key: rate for key, rate in self._rates.items() if key[0] in self._rules}
         return self._rules.get(number)
 
-    def _write(self, logged: _LoggingRule, packet: PacketIn, left_out: int) -> None:
-        number = self._last + 1
+    def _holder(self, logged: _LoggingRule, packet: PacketIn) -> Holder:
+        """Return the interface whose ACL a packet has matched, or NOBODY if it is unknown."""
+        name = logged.topology.name
+        holder = self._zones(self._intent, self._host).holder(packet.register(ZONE), self._installed())
+        return holder if holder and holder.interface and holder.owner.topology == name else NOBODY
+
+    def _write(self, logged: _LoggingRule, holder: Holder, packet: PacketIn, left_out: int) -> None:
+        number, topology = self._last + 1, logged.topology.name
         fields: dict[str, FieldValue] = {
             "line": number, "acl": logged.acl, "rule": logged.number, "verdict": logged.rule.action,
             "direction": logged.rule.direction,
-            "interface": logged.interfaces.get(packet.register(ZONE), ""), "bridge": packet.bridge,
+            "interface": holder.interface, "tenant": holder.tenant, "bridge": packet.bridge,
             "packet": frame_words(packet.data), "description": logged.rule.description,
             "source": logged.source or "", "left_out": left_out,
         }  # fmt: skip
-        if packet.register(ZONE) in logged.audited_zones:
+        if (interface := logged.topology.interface(holder.interface)) is not None and interface.audit:
             fields["audit"] = True
         self._last = number
         entity = f"acls/{logged.acl}"
-        event = NewEvent(EventKind.ACL_LOG, _format_message(fields), logged.topology, entity, fields)
+        event = NewEvent(EventKind.ACL_LOG, _format_message(fields), topology, entity, fields)
         self.journal.record_all((event,), packet.share)
-        extra = {"topology": logged.topology, "entity": entity, "bridge": packet.bridge}
-        LOG.info("%s", _format_pairs(logged.topology, fields), extra=extra)
+        extra = {"topology": topology, "entity": entity, "bridge": packet.bridge}
+        LOG.info("%s", _format_pairs(topology, fields), extra=extra)
 
 
 def _format_message(fields: Mapping[str, FieldValue]) -> str:
@@ -171,12 +185,9 @@ def _format_pairs(topology: str, fields: Mapping[str, Any]) -> str:
 
 def _logged_rules(intent: Intent) -> dict[int, _LoggingRule]:
     rules = {}
-    for name, stored in intent.items():
-        interfaces = {zone: end for end, zone in stored.zones.items()}
-        nics = stored.topology.endpoints()
-        audited = frozenset(zone for zone, end in interfaces.items() if end in nics and nics[end].audit)
+    for stored in intent.values():
         for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
             if rule.log is not None:
                 source = stored.source(f"acls/{acl}", number)
-                rules[cookie] = _LoggingRule(name, acl, number, rule, interfaces, source, audited)
+                rules[cookie] = _LoggingRule(stored.topology, acl, number, rule, source)
     return rules

@@ -16,6 +16,7 @@ from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage, StageKind, Verdict
+from vswitchctl.pipeline.cookies import is_blocked
 from vswitchctl.pipeline.flow_descriptions import match_words
 from vswitchctl.pipeline.punt import MAGIC, Opcode
 from vswitchctl.pipeline.registers import ACL_SET, PUNT_REASON
@@ -80,6 +81,8 @@ def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: boo
     number = context.dropping_step if context.dropping_step in steps else (rules or steps)[-1]
     cause = context.cause(number)
     is_dropped = number == context.dropping_step
+    if is_dropped and is_blocked(context.walk.steps[number].cookie):
+        return context.drop_stage(kind, number, cause)
     if cause is not None and cause[0].entity.startswith("acls/") and cause[1]:
         verdict = context.decision.verdict if is_dropped else "allowed"
         acl = cause[0].entity.removeprefix("acls/") + context.line(cause)

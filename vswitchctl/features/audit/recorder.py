@@ -17,6 +17,7 @@ from vswitchctl.features.audit.audited import audited_interfaces
 from vswitchctl.features.audit.records import Record, RecordFiles, record_cookie
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.flow import CountedFlow, cookie
+from vswitchctl.model.state.holders import Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.audit import AuditRecordView
 from vswitchctl.pipeline.audit_key import MAX_ENTRIES
@@ -24,6 +25,7 @@ from vswitchctl.pipeline.cookies import is_learned
 from vswitchctl.pipeline.tables import AUDIT_RECORD
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 from vswitchctl.worker import Worker
 
@@ -112,7 +114,8 @@ class Recorder(Worker, Watcher):
 
     def _collect(self, topology: str | None = None) -> None:
         """Read the bridges of a topology, or all connected bridges, and save the records that changed."""
-        last_pass = self._loop.snapshot().last_pass
+        snapshot = self._loop.snapshot()
+        last_pass = snapshot.last_pass
         bridges, auditing = last_pass.desired.ovs.bridges, _auditing_bridges(last_pass)
         self._bridges |= auditing
         if not self._records and not self._bridges:
@@ -121,9 +124,13 @@ class Recorder(Worker, Watcher):
         earlier, intent, later = self._store.unconfirmed(), self._store.read(), self._store.unconfirmed()
         if topology in intent and topology not in last_pass.outcomes:
             raise Unreachable(f"the daemon has not applied topology '{topology}' yet", "try again later")
+        self._forget_former_holders(intent)
         self._forget_ended_audits(intent, {change.topology for change in (*earlier, *later)})
         audited = {
-            record_cookie(name, end): (name, end, isinstance(stored.topology.interface(end), JoinedInterface))
+            record_cookie(name, end): (
+                holder_of(stored.topology, f"interfaces/{end}"),
+                isinstance(stored.topology.interface(end), JoinedInterface),
+            )
             for name, stored in intent.items()
             for end in audited_interfaces(stored.topology)
         }
@@ -132,11 +139,25 @@ class Recorder(Worker, Watcher):
         for bridge in self._bridges & bridges.keys():
             is_connected = self._loop.at(bridge).openflow.connected(bridge)
             is_selected = is_connected if topology is None else bridges[bridge].owner.topology == topology
-            if is_selected and not self._collect_bridge(bridge, audited) and bridge not in auditing:
+            is_empty = is_selected and not self._collect_bridge(bridge, audited, snapshot.holders)
+            if is_empty and bridge not in auditing:
                 self._bridges.discard(bridge)
         for mark in tuple(self._unsaved):
             self._files.store(mark, self._records.get(mark))
             self._unsaved.discard(mark)
+
+    def _forget_former_holders(self, intent: Intent) -> None:
+        """Delete the record of each interface whose name has passed to another tenant, network or VM."""
+        for mark, record in tuple(self._records.items()):
+            stored = intent.get(record.topology)
+            if stored is None or stored.topology.interface(record.interface) is None:
+                continue
+            identity = holder_of(stored.topology, f"interfaces/{record.interface}").identity
+            if record.holder != identity:
+                self._unsaved.add(mark)
+                if record.holder:
+                    del self._records[mark]
+                record.holder = identity
 
     def _forget_ended_audits(self, intent: Intent, unconfirmed_topologies: Collection[str]) -> None:
         """Delete the records of ended audits, unless an automatic rollback may resume the audit."""
@@ -151,13 +172,21 @@ class Recorder(Worker, Watcher):
                 del self._records[mark]
                 self._unsaved.add(mark)
 
-    def _collect_bridge(self, bridge: str, audited: Mapping[int, tuple[str, str, bool]]) -> bool:
+    def _collect_bridge(
+        self, bridge: str, audited: Mapping[int, tuple[Holder, bool]], installed: InstalledHolders
+    ) -> bool:
         """Add a bridge's entries to the records, and return whether the bridge had any entries."""
         requested, flows_by_cookie, received = time.time(), self._read_flows(bridge), time.time()
         for mark, flows in flows_by_cookie.items():
-            if mark in audited and mark not in self._records:
-                topology, end, is_joined = audited[mark]
-                self._records[mark] = Record(topology=topology, interface=end, is_joined=is_joined)
+            if mark in audited:
+                holder, is_joined = audited[mark]
+                if installed.has_predecessor(bridge, ("audit", mark), holder):
+                    continue  # The reconcile loop is about to delete these entries.
+                if mark not in self._records:
+                    self._records[mark] = Record(
+                        topology=holder.owner.topology, interface=holder.interface, is_joined=is_joined,
+                        holder=holder.identity,
+                    )  # fmt: skip
             if mark in self._records and self._records[mark].add(bridge, flows, requested, received):
                 self._unsaved.add(mark)
             if mark not in audited:

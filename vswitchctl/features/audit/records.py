@@ -43,12 +43,14 @@ class Record(BaseModel):
     """The traffic that this host has recorded for one interface.
 
     The counts are keyed by the learned flow's key, in hexadecimal. `readings` has the last reading of each
-    bridge, so that a restarted daemon does not add the same packets again.
+    bridge, so that a restarted daemon does not add the same packets again. `holder` is the identity of the
+    interface, which tells it from a successor of the same name. It is empty in a record of release 0.8.0.
     """
 
     topology: str
     interface: str
     is_joined: bool = False
+    holder: str = ""
     counts: dict[str, int] = {}
     readings: dict[str, Reading] = {}
 

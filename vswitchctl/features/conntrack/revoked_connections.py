@@ -28,6 +28,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parse_ip_address
+from vswitchctl.topology.queries.number_holders import HostZones
 from vswitchctl.topology.queries.traffic_classes import Traffic
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
 from vswitchctl.worker import Worker
@@ -41,11 +42,11 @@ ZonesByAcls = Mapping[Acls, Mapping[int, str]]
 
 def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
     """Return the conntrack zones and names of a host's interfaces, grouped by their list of ACLs."""
-    local_nodes, zones = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
-    for end, zone in stored.zones.items():
-        interface = stored.topology.interface(end) if end.partition(":")[0] in local_nodes else None
-        if interface is not None and interface.enforced_acls:
-            zones[interface.acls][zone] = end
+    zones = defaultdict[Acls, dict[int, str]](dict)
+    for zone, (holder, *rivals) in HostZones({stored.topology.name: stored}, host).present.items():
+        interface = stored.topology.interface(holder.interface)
+        if interface is not None and interface.enforced_acls and not rivals:
+            zones[interface.acls][zone] = holder.interface
     return zones
 
 

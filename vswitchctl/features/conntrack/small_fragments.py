@@ -40,7 +40,7 @@ class SmallFragments(Worker, Watcher):
             self.wake()
 
     def _is_needed(self, done: Pass) -> bool:
-        return bool(self._loop.snapshot().zone_users) and "netdev" in bridge_by_datapath(
+        return bool(self._loop.snapshot().holders.zones) and "netdev" in bridge_by_datapath(
             done.desired.ovs.bridges
         )
 

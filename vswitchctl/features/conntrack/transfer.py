@@ -15,10 +15,12 @@ from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections,
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.hosts import PeerRequest
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored, zone_entity
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.number_holders import holder_of
 
 TRANSFER_PATH = "/api/v1/connections/leaving"
 
@@ -39,14 +41,15 @@ def connection_table(loop: LoopHandle, appctl: Unixctl) -> Conntrack | None:
 
 
 def request_connections(
-    peers: Peers, host: str, topology: str, interface: str, since: str
+    peers: Peers, host: str, holder: Holder, since: str
 ) -> tuple[Leaving, TransferredConnections]:
-    """Request the conntrack entries of an interface from another host.
+    """Request the conntrack entries of an interface or a NAT router from another host.
 
     Return the reply and the connections parsed from the reply. Raise Unreachable if the host sends no usable
     reply, and NotFound if the host does not track the interface.
     """
-    query = ("topology", topology), ("interface", interface), ("since", since)
+    topology, user = holder.owner.topology, holder.interface or holder.owner.entity
+    query = ("topology", topology), ("interface", user), ("since", since), ("holder", holder.identity)
     response = peers.open(host, PeerRequest(TRANSFER_PATH, query))
     try:
         content = response.read()
@@ -79,14 +82,14 @@ class ConnectionSender:
         self._lock = threading.Lock()
         self._readings: OrderedDict[str, frozenset[str]] = OrderedDict()
 
-    def leaving(self, topology: str, interface: str, since: str) -> Leaving:
+    def leaving(self, topology: str, interface: str, since: str, identity: str = "") -> Leaving:
         """Return the conntrack entries of an interface that is migrating to another host.
 
-        To get only the changes, set `since` to the ID of an earlier reply. Raise NotFound or Unreachable on
-        failure.
+        To get only the changes, set `since` to the ID of an earlier reply. `identity` names the holder that
+        the other host expects, because either host may lag behind. Raise NotFound or Unreachable on failure.
         """
         stored, table = self._read().get(topology), connection_table(self._loop, self._appctl)
-        if stored is None or interface not in stored.zones or table is None:
+        if stored is None or table is None or not self._holds_zone(stored, interface, identity):
             raise NotFound(
                 f"interface '{topology}/{interface}' is not on this host or has no ACLs",
                 "to list the tracked connections and their interfaces, run: vswitchctl conns",
@@ -106,3 +109,11 @@ class ConnectionSender:
             lines=tuple(lines - previous_lines),
             gone=tuple(previous_lines - lines),
         )
+
+    def _holds_zone(self, stored: Stored, user: str, identity: str) -> bool:
+        """Check whether the entries in a user's zone on this host are those of the expected holder."""
+        if user not in stored.zones:
+            return False
+        holder, installed = holder_of(stored.topology, zone_entity(user)), self._loop.snapshot().holders
+        is_foreign = installed.has_foreign_connections(stored.zones[user], holder)
+        return identity in ("", holder.identity) and not is_foreign

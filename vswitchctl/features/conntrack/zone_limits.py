@@ -12,20 +12,19 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Mapping, Set
-from itertools import chain
-from typing import NamedTuple
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import UserError
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.conntrack import ZoneCount
-from vswitchctl.model.state.intent import Intent, nodes_at, zone_parts
+from vswitchctl.model.state.holders import Holder
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.topology.queries.number_holders import HostZones
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -49,28 +48,9 @@ A new switch or interface has no limit during this delay.
 """
 
 
-class ZoneOwner(NamedTuple):
-    """The interface or NAT router that uses a conntrack zone, together with its tenant."""
-
-    owner: Owner
-    tenant: str
-
-
-def find_zone_owners(intent: Intent, host: str) -> dict[int, ZoneOwner]:
-    """Map each conntrack zone on a host to the interface or NAT router that uses the zone."""
-    users = {}
-    for name, stored in intent.items():
-        local_nodes = nodes_at(stored, host)
-        for end, zone in stored.zones.items():
-            node = split_end(end)[0]
-            if node in local_nodes:
-                tenant = str(getattr(stored.topology.nodes[node], "tenant", ""))
-                users[zone] = ZoneOwner(Owner(name, f"interfaces/{end}"), tenant)
-        for router, declared in stored.topology.routers.items() if local_nodes else ():
-            zone = stored.zones.get(f"routers/{router}", 0)
-            if zone:
-                users[zone] = ZoneOwner(Owner(name, f"routers/{router}"), declared.tenant)
-    return users
+def find_zone_owners(intent: Intent, host: str) -> dict[int, Holder]:
+    """Map each conntrack zone that needs a limit on a host to its interface or NAT router."""
+    return {zone: claims[0] for zone, claims in HostZones(intent, host).present.items()}
 
 
 def calculate_zone_limits(
@@ -116,8 +96,8 @@ class ZoneLimiter(Worker, Watcher):
         self._limited_zones: dict[str, set[int]] = {}
         self._full: set[Owner] = set()
         self._unsupported_datapaths: set[str] = set()
-        self._users = Latest(find_zone_owners, lambda intent, _: chain(*map(zone_parts, intent.values())))
-        self._last_users: Mapping[int, ZoneOwner] | None = None
+        self._users = Latest(find_zone_owners, HostZones.inputs)
+        self._last_users: Mapping[int, Holder] | None = None
         self._due = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:

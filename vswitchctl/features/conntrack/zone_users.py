@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from ipaddress import ip_interface
@@ -93,8 +93,9 @@ def translating_routers(
         topology = stored.topology
         shared = {router.name for router in shared_routers(topology)}
         for name, router in topology.routers.items():
-            zone, local_nodes = stored.zones.get(f"routers/{name}"), names.here[topology.name]
-            if zone is None or not local_nodes:
+            zone, local_nodes = stored.zones.get(f"routers/{name}", 0), names.here[topology.name]
+            holder = names.zone_holders.get(zone)
+            if holder is None or holder.owner != (topology.name, f"routers/{name}"):
                 continue
             is_active = name not in shared or translates(topology.name, router.outside or "")
             floating = set(find_floating_ips_without_forwards(topology, router).values())
@@ -130,16 +131,14 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
 
     Raise NotFound if the query contains an unknown name.
     """
-    topologies = _selected_topologies(names, query)
+    topologies = {stored.topology.name: stored for stored in _selected_topologies(names, query)}
     for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
         if text is not None:
             find(text)
     users = [
-        ZoneUser(stored, end, zone)
-        for stored in topologies
-        for end, zone in _interface_zones(stored)
-        # Skip the interfaces of other hosts, because another host may use the same zone number.
-        if split_end(end)[0] in names.here[stored.topology.name]
+        ZoneUser(topologies[holder.owner.topology], holder.interface, zone)
+        for zone, holder in names.zone_holders.items()
+        if holder.interface and holder.owner.topology in topologies
     ]
     name = query.interface
     if name is not None:
@@ -147,11 +146,6 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
         if not users and not translating_routers(names, query, lambda *_: True):
             raise _untracked_interface_error(names, name)
     return {user.zone: user for user in users if _matches_query(user, query)}
-
-
-def _interface_zones(stored: Stored) -> Iterator[tuple[str, int]]:
-    """Yield the name and the conntrack zone of each interface that has ACLs."""
-    return ((end, zone) for end, zone in stored.zones.items() if not end.startswith("routers/"))
 
 
 def _is_named(user: ZoneUser, text: str, *names: str) -> bool:
@@ -172,7 +166,7 @@ def _untracked_interface_error(names: HostNames, text: str) -> NotFound:
             ),
             "add an ACL to the interface, or list its flows with: vswitchctl flows --port INTERFACE",
         )
-    ends_with_acls = sorted({end for stored in names.intent.values() for end, _ in _interface_zones(stored)})
+    ends_with_acls = sorted(ends & {end for stored in names.intent.values() for end in stored.zones})
     return NotFound(
         f"there is no interface named '{text}' that has ACLs",
         suggest_name(name, ends_with_acls, "use one of these interfaces:"),

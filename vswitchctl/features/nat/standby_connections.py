@@ -21,18 +21,20 @@ from vswitchctl.drivers.conntrack.select import (
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.features.nat.hosts import SharedRouter, find_failover_orders, find_source_host, shared_routers
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.topology.queries.infrastructure import InfrastructureCache
+from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -68,6 +70,7 @@ class NatStandby(Worker, Watcher):
         self._appctl = appctl
         self._routers: dict[str, Latest[tuple[SharedRouter, ...]]] = {}
         self._copies: dict[Owner, _Copy] = {}
+        self._zones: dict[Owner, tuple[int, Holder]] = {}
         self._translating: frozenset[Owner] = frozenset()
         self._last_inputs: tuple[object, ...] = ()
         self._next_copy = 0.0
@@ -103,14 +106,17 @@ class NatStandby(Worker, Watcher):
         heartbeats = frozenset[int]().union(*(last_pass.ovs.heard.values() if last_pass.ovs else ()))
         settled, needs_retry, is_standby = set[Owner](), False, False
         self._has_failed_copy = False
-        for owner, zone, router in tuple(self._list_shared_routers()):
+        routers = tuple(self._list_shared_routers())
+        self._forget_former_holders({holder.owner: (zone, holder) for holder, zone, _ in routers})
+        for holder, zone, router in routers:
+            owner = holder.owner
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
             # On a failover, keep any local copy of the connections, as a peer's copy may be older.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
                 source = find_source_host(router.order, self._loop.host, heartbeats, taken=is_taking_over)
-            done = not source or self._copy_router(owner, zone, router, source)
+            done = not source or self._copy_router(holder, zone, router, source)
             self._has_failed_copy |= not done
             if is_active:
                 self._copies.pop(owner, None)
@@ -125,8 +131,15 @@ class NatStandby(Worker, Watcher):
             return RETRY_SECONDS
         return COPY_INTERVAL if is_standby else None
 
-    def _list_shared_routers(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
-        """Yield (router ID, conntrack zone, router) for each NAT router that can fail over."""
+    def _forget_former_holders(self, zones: dict[Owner, tuple[int, Holder]]) -> None:
+        """Drop the copies of each router that has lost its zone, because a refresh would restore them."""
+        for owner, (zone, former) in self._zones.items():
+            if owner not in zones or zones[owner][0] != zone or not zones[owner][1].continues(former):
+                self._copies.pop(owner, None)
+        self._zones = zones
+
+    def _list_shared_routers(self) -> Iterator[tuple[Holder, int, SharedRouter]]:
+        """Yield (holder, conntrack zone, router) for each NAT router that can fail over."""
         intent = self._read()
         self._routers = {
             name: self._routers.get(name)
@@ -137,17 +150,18 @@ class NatStandby(Worker, Watcher):
             for router in self._routers[name](stored.topology):
                 entity = f"routers/{router.name}"
                 if entity in stored.zones:
-                    yield Owner(name, entity), stored.zones[entity], router
+                    yield holder_of(stored.topology, entity), stored.zones[entity], router
 
-    def _copy_router(self, owner: Owner, zone: int, router: SharedRouter, source: str) -> bool:
+    def _copy_router(self, holder: Holder, zone: int, router: SharedRouter, source: str) -> bool:
         """Copy the NAT connections of a router from the host `source`, and return True on success."""
+        owner = holder.owner
         table, last_copy = connection_table(self._loop, self._appctl), self._copies.get(owner)
         if table is None:
             return False
         if last_copy is None or last_copy.source != source:
             last_copy = _Copy(source)
         try:
-            self._copies[owner] = self._transfer(table, owner, zone, last_copy, router.floating)
+            self._copies[owner] = self._transfer(table, holder, zone, last_copy, router.floating)
         except VswitchctlError as error:
             if last_copy.reading or owner not in self._copies:
                 LOG.warning(
@@ -161,16 +175,16 @@ class NatStandby(Worker, Watcher):
         return True
 
     def _transfer(
-        self, table: Conntrack, owner: Owner, zone: int, known: _Copy, without: Collection[str]
+        self, table: Conntrack, holder: Holder, zone: int, known: _Copy, without: Collection[str]
     ) -> _Copy:
         """Copy a router's changed connections from another host into the local conntrack table.
 
         Skip connections whose outside address is in `without`. Failures raise Unreachable, NotFound or
         ApplyError.
         """
-        reading, changes = request_connections(
-            self._peers, known.source, owner.topology, owner.entity, known.reading
-        )
+        reading, changes = request_connections(self._peers, known.source, holder, known.reading)
+        if not self._loop.snapshot().holders.has_zone(zone, holder):
+            raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
         changes = changes._replace(
             connections=tuple(
                 connection for connection in changes.connections if outer_address(connection) not in without
@@ -182,7 +196,9 @@ class NatStandby(Worker, Watcher):
         table.end(zone, changes.ended)
         create_missing_connections(table, zone, changes.connections)
         connections = apply_change(known.connections if reading.since else (), changes)
-        return _refresh(table, owner, zone, known._replace(reading=reading.reading, connections=connections))
+        return _refresh(
+            table, holder.owner, zone, known._replace(reading=reading.reading, connections=connections)
+        )
 
 
 def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:

@@ -8,14 +8,13 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
-from itertools import chain
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
-from vswitchctl.model.topology import may_move
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.topology.queries.number_holders import HostZones
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -32,23 +31,12 @@ def zones_with_nat(intent: Intent, host: str) -> set[int]:
 
     The zones of VMs on other hosts are included, because those VMs may migrate to this host.
     """
-    return {
-        zone
-        for stored in intent.values()
+    with_nat = {
+        name: stored
+        for name, stored in intent.items()
         if any(f"routers/{router}" in stored.zones for router in stored.topology.routers)
-        and stored.concerns(host)
-        for zone in _usable_zones(stored, host)
     }
-
-
-def _usable_zones(stored: Stored, host: str) -> list[int]:
-    """Return a topology's conntrack zones. Skip the endpoints that can never run on this host."""
-    nodes, local_nodes = stored.topology.nodes, nodes_at(stored, host)
-    return [
-        zone
-        for end, zone in stored.zones.items()
-        if (name := end.partition(":")[0]) in local_nodes or name not in nodes or may_move(nodes[name])
-    ]
+    return HostZones(with_nat, host).zones
 
 
 class NatTimeouts(Worker, Watcher):
@@ -59,7 +47,7 @@ class NatTimeouts(Worker, Watcher):
         self._read = read
         self._loop = loop
         self._zones: dict[str, set[int]] | None = None
-        self._nat_zones = Latest(zones_with_nat, lambda intent, _: chain(*map(zone_parts, intent.values())))
+        self._nat_zones = Latest(zones_with_nat, HostZones.inputs)
         self._foreign_zones = frozenset[int]()
         self._next_check = 0.0
 

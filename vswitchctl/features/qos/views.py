@@ -22,6 +22,7 @@ from vswitchctl.model.views.connections import (
 from vswitchctl.model.views.entities import QosView
 from vswitchctl.pipeline.meters import meter_parts, meter_text
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.number_holders import entities_by_meter, networks_by_tag
 
 Direction = Literal["in", "out"]
 
@@ -54,21 +55,19 @@ def meter_views(
     """Yield a view of each meter of a bridge, sorted by ID. Include the meters of other programs."""
     owner = names.bridge(bridge).owner
     stored = names.intent.get(owner.topology)
-    ends = {number: end for end, number in (stored.meters if stored is not None else {}).items()}
-    tenants = (
-        {tag: stored.topology.networks[name].tenant for name, tag in stored.tags.items()} if stored else {}
-    )
+    entities, networks = (entities_by_meter(stored), networks_by_tag(stored)) if stored else ({}, {})
     for identifier, value in sorted(meters.items()):
         entity, direction, limits = "", "", ""
         if limits_packet_ins(identifier):
-            tenant = tenants.get((identifier - OURS.start) // SLOTS)
+            network = networks.get((identifier - OURS.start) // SLOTS)
+            tenant = stored.topology.networks[network].tenant if stored and network else ""
             entity, direction, limits = f"tenants/{tenant}" if tenant else "", "out", "packet-ins"
         elif is_ours(identifier):
             number, slot = divmod(identifier - OURS.start, SLOTS)
             direction, limits = METER_SLOT_KINDS[slot] if slot < len(METER_SLOT_KINDS) else ("", "")
-            end = ends.get(number, "")
-            kind = "interfaces" if ":" in end else "nodes"
-            entity = f"{kind}/{end}" if end else ""
+            entity = entities.get(number, "")
+        if entity and names.is_inherited(bridge, ("meter", identifier), entity):
+            entity = ""
         yield _build_meter_view(
             bridge, identifier, value, counts.get(identifier, NO_COUNT),
             topology=owner.topology if is_ours(identifier) else "", entity=entity, direction=direction,

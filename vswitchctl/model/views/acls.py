@@ -55,6 +55,7 @@ class AclLogLine(View):
     audit: bool = Field(False, description="True if the interface is in audit mode, so the packet passed.")
     direction: str
     interface: str = Field("", description="The interface that has the ACL, as 'node:interface'.")
+    tenant: str = Field("", description="The tenant that owned the interface when the packet was logged.")
     bridge: str
     packet: str = Field(
         description="A description of the packet: the protocol, the source, the destination and the ports."

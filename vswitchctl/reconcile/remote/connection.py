@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote
 
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.drivers.openflow import Limits, OpenFlowDriver
@@ -52,6 +53,7 @@ class SwitchConnections:
         apps: Sequence[App],
         directory: Path,
         openflow: Callable[..., OpenFlowDriver],
+        holders_dir: Path | None = None,
     ) -> None:
         """Create the drivers and the reconcile loop for a remote switch.
 
@@ -77,7 +79,11 @@ class SwitchConnections:
             NoKernel(), ovs, Compiler(apps), system_datapath, host=place, hang_timeout=REMOTE_HANG_TIMEOUT
         )
         self.loop = Loop(
-            ReadOnlyIntentStore(intents.read), state, self._openflow, query_timeout=QUERY_TIMEOUT
+            ReadOnlyIntentStore(intents.read),
+            state,
+            self._openflow,
+            query_timeout=QUERY_TIMEOUT,
+            holders_dir=holders_dir and holders_dir / quote(place, safe=""),
         )
 
     def reach(self, switch: RemoteSwitch) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -21,6 +22,7 @@ from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import METER_SLOT_KINDS
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, FlushView, MacQuery
 from vswitchctl.pipeline.actions import load
@@ -126,6 +128,15 @@ def test_too_many_are_refused_whatever_they_are(compiled: Compiled, monkeypatch:
     with pytest.raises(UserError, match="more than 2 connections match"):
         Switch(compiled[0]).find()
     assert len(Switch(compiled[0]).find(port=80)) == 2
+
+
+def test_the_connections_of_a_former_holder_are_not_listed_for_its_successor(compiled: Compiled) -> None:
+    names = compiled[0]
+    (zone,) = names.intent["office"].zones.values()
+    holder = names.zone_holders[zone]
+    assert Switch(replace(names, installed=InstalledHolders({zone: holder}))).find()
+    former = InstalledHolders({zone: holder._replace(tenant="blue")})
+    assert not Switch(replace(names, installed=former)).find()
 
 
 def test_a_zone_is_flushed_whole_where_all_of_it_is_meant_and_else_one_by_one(compiled: Compiled) -> None:

@@ -251,14 +251,14 @@ def test_a_zone_that_changes_hands_is_closed_until_it_was_flushed() -> None:
     wanted = flows(topology)
     zones = Zones()
     first = Handover(zones)
-    closed = first.closed("br", wanted, {})
+    closed = first.closed("br", wanted, zone_uses(wanted))
     assert zone_uses(closed) == set() and closed.keys() == wanted.keys()
     assert {zone for zone, _ in first.uses()} == {1, 2}
     entering = {key for key in wanted if closed[key] != wanted[key]}
     assert {table_id(key) for key in entering} == {CT_FROM.id, CT_TO.id}
     assert len(entering) == 8, "both directions and IP versions of two interfaces"
     zones.flushed(first.uses())
-    assert Handover(zones).closed("br", wanted, closed) is wanted
+    assert Handover(zones).closed("br", wanted, zone_uses(wanted)) is wanted
 
 
 def test_zones_that_are_in_use_when_the_daemon_starts_are_left_alone() -> None:
@@ -266,9 +266,9 @@ def test_zones_that_are_in_use_when_the_daemon_starts_are_left_alone() -> None:
     zones = Zones()
     zones.learn_users("br", wanted)
     again = Handover(zones)
-    assert again.closed("br", wanted, {}) is wanted and not again.waiting, "flows that somebody deleted"
+    assert again.closed("br", wanted, zone_uses(wanted)) is wanted and not again.waiting
     other = flows(lan({"a": [ALLOW]}, count=3, using=1))
-    assert Handover(zones).closed("br", other, wanted) is other, "one has no ACLs any more"
+    assert Handover(zones).closed("br", other, zone_uses(other)) is other, "one has no ACLs any more"
 
 
 def test_a_bridge_of_each_datapath_flushes() -> None:

@@ -12,14 +12,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.samples.acl_lan import lan
+from tests.support.samples.shared_zone import two_hosts
 from vswitchctl.diagnostics.telemetry.journal import MAX_ACL_LINES
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.acl.packet_log import AclLog, line_text
+from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import Opcode, PacketIn
+from vswitchctl.topology.queries.number_holders import holder_of
 
 MACS = bytes.fromhex("020000000002020000000001")
 UDP4 = MACS + bytes.fromhex("08004500001c0001000040110000 0a000001 0a000002 9c400035 00080000")
@@ -75,6 +78,20 @@ def test_a_line_says_which_rule_met_what_and_where(caplog: pytest.LogCaptureFixt
         "acl=lan/a rule=1 verdict=allow direction=in interface=e0:i bridge=br "
         'packet="udp 10.0.0.1:40000 > 10.0.0.2:53" description="a \\"name\\"\\nacl=forged"'
     )
+
+
+@pytest.mark.parametrize(("host", "tenant"), [("hv1", "red"), ("hv2", "blue")])
+def test_a_line_names_the_interface_that_has_the_zone_on_this_host(host: str, tenant: str) -> None:
+    log = AclLog(lambda: {"lan": two_hosts()}, host=host)
+    log.note(met(1, zone=1))
+    assert [(line.interface, line.tenant) for line in log.lines()] == [(f"{tenant}1:eth0", tenant)]
+
+
+def test_the_packets_of_a_former_holder_are_not_logged_for_its_successor() -> None:
+    installed = InstalledHolders({1: holder_of(two_hosts().topology, "interfaces/red1:eth0")})
+    log = AclLog(lambda: {"lan": two_hosts(first_tenant="green")}, host="hv1", installed=lambda: installed)
+    log.note(met(1, zone=1))
+    assert [(line.interface, line.tenant) for line in log.lines()] == [("", "")]
 
 
 def test_only_rules_with_a_log_make_lines() -> None:

@@ -25,16 +25,18 @@ class Standby:
         self.copied: list[str] = []
         self.last = SimpleNamespace()
         loop = SimpleNamespace(host=host, snapshot=lambda: Snapshot(self.last))
-        stored = allocated(TOPOLOGY)
-        self._standby = NatStandby(lambda: {TOPOLOGY.name: stored}, loop, None, None)
+        self.stored = allocated(TOPOLOGY)
+        self.continued: list[bool] = []
+        self._standby = NatStandby(lambda: {TOPOLOGY.name: self.stored}, loop, None, None)
         monkeypatch.setattr(self._standby, "_transfer", self._transfer)
         monkeypatch.setattr(
             "vswitchctl.features.nat.standby_connections.connection_table", lambda *_: "a table"
         )
 
-    def _transfer(self, table, owner, zone, known, without):
-        if owner.entity == "routers/red":
+    def _transfer(self, table, holder, zone, known, without):
+        if holder.owner.entity == "routers/red":
             self.copied.append(known.source)
+            self.continued.append(bool(known.reading))
         return known._replace(reading="1")
 
     def hears(self, *hosts: str, answers: bool) -> list[str]:
@@ -87,3 +89,16 @@ def test_a_host_that_is_back_copies_once_it_hears_the_one_that_translated(
     assert back.hears(second, third, answers=True) == [second]
     assert back.hears(answers=True) == []
     assert back.hears(second, answers=True) == []
+
+
+def test_a_router_of_another_tenant_does_not_continue_the_former_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    first, second, _ = ORDER
+    standby = Standby(monkeypatch, second)
+    for _ in range(2):
+        standby.hears(first, answers=False)
+    routers = {**TOPOLOGY.routers, "red": TOPOLOGY.routers["red"].model_copy(update={"tenant": "green"})}
+    standby.stored = allocated(TOPOLOGY.model_copy(update={"routers": routers}))
+    standby.hears(first, answers=False)
+    assert standby.continued == [False, True, False]

@@ -1,0 +1,154 @@
+"""Track who holds the numbers under which each bridge keeps state, and find the numbers that change hands.
+
+The comparison needs only the saved holders and the current topologies. It therefore gives the same result
+whether the daemon has seen every change or only the last one. `released_state.py` deletes the state.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import chain
+
+from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.state.holders import BridgeHolders, BridgeNumber, Holder
+from vswitchctl.model.state.intent import Intent, Stored, zone_parts
+from vswitchctl.model.state.resources import DesiredState, OvsState, Owner, PortKey
+from vswitchctl.model.topology import link_name
+from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
+from vswitchctl.reconcile.holder_file import HolderFile
+from vswitchctl.topology.queries.number_holders import holder_of, networks_by_tag
+
+MeterOwners = Mapping[tuple[str, int], Owner]
+
+ClearState = Callable[[str, BridgeHolders, BridgeHolders], bool]
+"""Deletes the state under released numbers, and returns whether it succeeded.
+
+The arguments are the bridge, the released numbers with their former holders, and all current holders.
+"""
+
+
+def _topology_holders(stored: Stored) -> Iterator[tuple[BridgeNumber, Holder]]:
+    """Yield the numbers that have the same holder on all bridges of a topology."""
+    topology = stored.topology
+    for tag, network in networks_by_tag(stored).items():
+        yield ("tag", tag), holder_of(topology, f"networks/{network}")
+    for router in topology.routers:
+        holder = holder_of(topology, f"routers/{router}")
+        yield ("rules", cookie(holder.owner)), holder
+    tenants = defaultdict[str, set[str]](set)
+    for end in stored.zones:
+        if (interface := topology.interface(end)) is None:
+            continue
+        for acl in interface.acls:
+            tenants[acl].add(vars(topology.nodes[end.partition(":")[0]])["tenant"])
+        if interface.audit:
+            holder = holder_of(topology, f"interfaces/{end}")
+            yield ("audit", cookie(holder.owner, LEARNED_RULE)), holder
+    # A tenant can read the hit counts of an ACL that no other tenant uses.
+    for acl, (tenant, *others) in tenants.items():
+        if not others:
+            owner = Owner(topology.name, f"acls/{acl}")
+            yield ("rules", cookie(owner)), Holder(owner, tenant)
+
+
+def find_bridge_holders(
+    intent: Intent, ovs: OvsState, ofports: Mapping[PortKey, int], meters: MeterOwners
+) -> dict[str, BridgeHolders]:
+    """Return the holder that each number of each bridge should have."""
+    shared = {name: dict(_topology_holders(stored)) for name, stored in intent.items()}
+    holders = {name: dict(shared.get(spec.owner.topology, {})) for name, spec in ovs.bridges.items()}
+    interfaces = {
+        (name, f"links/{link_name(link)}"): f"interfaces/{end}"
+        for name, stored in intent.items()
+        for link in stored.topology.links
+        for end in link.ends
+        if ":" in end
+    }
+
+    def holder(owner: Owner) -> Holder:
+        stored = intent.get(owner.topology)
+        entity = interfaces.get(owner, owner.entity)
+        return Holder(owner) if stored is None else holder_of(stored.topology, entity)
+
+    for key, port in ovs.ports.items():
+        if key in ofports and key.bridge in holders:
+            holders[key.bridge]["port", ofports[key]] = holder(port.owner)
+    for (bridge, meter), owner in meters.items():
+        holders[bridge]["meter", meter] = holder(owner)
+    return {**holders}
+
+
+def _inputs(intent: Intent, *others: object) -> Iterator[object]:
+    return chain(others, *((stored.tags, *zone_parts(stored)) for stored in intent.values()))
+
+
+def _with_idle_acls(current: BridgeHolders, former: BridgeHolders, intent: Intent) -> BridgeHolders:
+    """Add the ACLs that are unused or shared now, because they keep the hit counts of their last holder."""
+    idle = {
+        number: holder
+        for number, holder in former.items()
+        if number[0] == "rules" and number not in current
+        if (stored := intent.get(holder.owner.topology)) is not None
+        and holder.owner.entity.removeprefix("acls/") in stored.topology.acls
+    }
+    return {**current, **idle} if idle else current
+
+
+class BridgeNumbers:
+    """Remembers the holders whose state is on each bridge.
+
+    A bridge without saved holders is assumed to have the state of its current holders, so that an upgrade
+    from a release that saved none deletes nothing.
+    """
+
+    def __init__(self, file: HolderFile) -> None:
+        self._file = file
+        self._find = Latest(find_bridge_holders, _inputs)
+        self._same_meters = Steady[MeterOwners]()
+        self._finished: Mapping[str, BridgeHolders] | None = None
+        saved = defaultdict[str, dict[BridgeNumber, Holder]](dict)
+        for (bridge, kind, number), holder in file.read():
+            saved[bridge][kind, number] = holder
+        self.holders: Mapping[str, BridgeHolders] = dict(saved)
+        """Other threads read this mapping, so it is replaced instead of modified."""
+
+    def hand_over(
+        self,
+        intent: Intent,
+        desired: DesiredState,
+        ofports: Mapping[PortKey, int],
+        updated: Collection[str],
+        clear: ClearState,
+    ) -> None:
+        """Give the numbers of the bridges to their current holders, after clearing the former holders' state.
+
+        `updated` names the bridges that have their new flows. The other bridges keep their former holders
+        until a later call, because their old flows can still learn and count.
+        """
+        wanted = self._find(intent, desired.ovs, ofports, self._same_meters(desired.meter_owners))
+        if wanted is self._finished:
+            return
+        holders, is_finished = dict[str, BridgeHolders](), True
+        for bridge, declared in wanted.items():
+            holders[bridge] = former = self.holders.get(bridge, {})
+            if declared == former:
+                continue
+            current = _with_idle_acls(declared, former, intent)
+            released = {
+                number: holder
+                for number, holder in former.items()
+                if number not in current or not current[number].continues(holder)
+            }
+            if bridge in updated and (not released or clear(bridge, released, current)):
+                holders[bridge] = current
+            else:
+                is_finished = False
+        if holders != self.holders:
+            self._file.write(
+                ((bridge, *number), holder)
+                for bridge, numbers in holders.items()
+                for number, holder in numbers.items()
+            )
+            self.holders = holders
+        self._finished = wanted if is_finished else None

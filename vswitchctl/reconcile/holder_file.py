@@ -1,0 +1,66 @@
+"""Save the holders of numbers, so that a restarted daemon can tell whose state is on the switch.
+
+The flows cannot tell this, because two tenants get identical flows if they use the same names.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final
+
+from vswitchctl.model.state.holders import Holder
+from vswitchctl.model.state.owner import Owner
+from vswitchctl.pki.private_file import write_private
+
+LOG = logging.getLogger(__name__)
+
+HOLDERS_DIRECTORY: Final = "holders"
+"""The files are in the run directory, because the state that they describe does not survive a reboot."""
+
+Entry = tuple[Any, Holder]
+"""A number and its holder. The number may be any value that JSON can store."""
+
+
+class HolderFile:
+    """A file that lists numbers with their holders. Without a directory, nothing is saved."""
+
+    def __init__(self, directory: Path | None = None, name: str = "") -> None:
+        self._path = None if directory is None else directory / f"{name}.json"
+
+    def read(self) -> list[Entry]:
+        """Return the saved entries. The list is empty if the file is missing or damaged."""
+        if self._path is None:
+            return []
+        try:
+            return [
+                (number, Holder(Owner(*owner), tenant, network, domain, tuple(map(tuple, subnets))))
+                for number, (owner, tenant, network, domain, subnets) in json.loads(self._path.read_bytes())
+            ]
+        except FileNotFoundError:
+            return []
+        except (OSError, ValueError, TypeError) as error:
+            LOG.warning(
+                "cannot read the file %s, so the daemon assumes that no interface or network has passed to "
+                "another tenant while it was stopped: %s",
+                self._path, error,
+            )  # fmt: skip
+            return []
+
+    def write(self, entries: Iterable[Entry]) -> None:
+        """Replace the saved entries. A failure is only logged, so that a full disk stops no change."""
+        if self._path is None:
+            return
+        try:
+            if rows := list(entries):
+                write_private(self._path, json.dumps(rows).encode())
+            else:
+                self._path.unlink(missing_ok=True)
+        except OSError as error:
+            LOG.warning(
+                "cannot write the file %s, so a restart of the daemon may flush the connections of the wrong "
+                "interfaces: %s",
+                self._path, error,
+            )  # fmt: skip
