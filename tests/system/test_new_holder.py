@@ -245,7 +245,7 @@ def left(shared: Stack, request: pytest.FixtureRequest) -> Iterator[Leftovers]:
             return [line for line in shared.get("/acls/log") if "10.1.0.12" in line["packet"]]
 
         tenants = [line["tenant"] for line in until(new_log_lines, "a packet is logged")[-1:]]
-        drift = [line for line in shared.cli("events").splitlines() if "from the expected flow" in line]
+        drift = shared.get("/events:latest?kind=drift")
         yield Leftovers(request.param, answered, listed, learned, *counts, tenants, drift)
 
 

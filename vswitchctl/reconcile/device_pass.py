@@ -330,7 +330,7 @@ class DevicePass:
         plan = self._plan() if self._tried else self._initial_plan
         remaining = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
         awaited, missing = partition_changes(remaining, self._awaits_device)
-        pending = dict(self.desired.pending)
+        pending = {**self.desired.pending, **self._flows.pending}
         for item in awaited:
             pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"
         errors, ports = self.ovs.errors, self.ovs.owned.ports

@@ -38,6 +38,9 @@ and waits longer.
 MAX_PARALLEL_BRIDGES = 8
 """A reconcile pass updates the flows of at most this many bridges in parallel."""
 
+MAX_NAMED_USERS = 5
+"""The error of a bridge names at most this many blocked interfaces and routers."""
+
 
 class FlowPass:
     """Brings the flows and meters of a host's bridges to their desired state."""
@@ -58,6 +61,7 @@ class FlowPass:
         self.replica = replica
         self.pass_changes = PassChanges()
         self.failures: dict[Owner, str] = {}
+        self.pending: dict[Owner, str] = {}
         self._openflow = openflow
         self._zones = zones
         self._begin = begin
@@ -408,14 +412,13 @@ class FlowPass:
     def open_zones(self, ovs: Ovs) -> None:
         """Flush the conntrack zones that have passed to new holders, and install their flows.
 
-        Each interface or router that stays blocked is recorded as failed. Delete obsolete bridges before
-        calling this method, because their flows may still use the zones.
+        Each interface or router that stays blocked is reported. Delete obsolete bridges before calling this
+        method, because their flows may still use the zones.
         """
         if self._handover.waiting:
             self._flush_waiting_zones(ovs)
         for bridge, uses in sorted(self._handover.waiting.items()):
-            for use in sorted(uses):
-                self._bridge_failed(bridge, self._explain_block(use), self._desired.cookies.get(use[1]))
+            self._report_blocked(bridge, uses)
 
     def _flush_waiting_zones(self, ovs: Ovs) -> None:
         held_zones, waiting = self._keep_held_zones_closed(), sorted(self._handover.waiting)
@@ -437,19 +440,28 @@ class FlowPass:
         for bridge in waiting:
             self._run_step(bridge, self._update_flows)
 
-    def _explain_block(self, use: ZoneUse) -> str:
-        """Say why a user of a zone is blocked. Tenants read the text, so it does not name the other user."""
-        owner = self._desired.cookies.get(use[1])
-        name = owner.entity.replace("s/", " ", 1) if owner is not None else "an interface or router"
-        if self._zones.is_contested(use):
-            return (
-                f"{name} is blocked, because another interface or router on this host has the same conntrack "
-                f"zone {use[0]}. To assign a free zone, apply the topology's file again"
-            )
-        return (
-            f"{name} is blocked until the daemon has flushed the old connections from its conntrack zone "
-            f"{use[0]}"
-        )
+    def _report_blocked(self, bridge: str, uses: Collection[ZoneUse]) -> None:
+        """Record why the flows of these users stay blocked on a bridge.
+
+        A tenant can read the status of its interfaces, so only the bridge's error may name other objects.
+        """
+        bridge_owner, unflushed = self._desired.ovs.bridges[bridge].owner, list[str]()
+        for zone, user in sorted(uses):
+            owner = self._desired.cookies.get(user, bridge_owner)
+            if self._zones.is_contested((zone, user)):
+                reason = (
+                    f"{owner.label} is blocked, because another interface or router on this host has the "
+                    f"same conntrack zone {zone}. To assign a free zone, apply the topology's file again"
+                )
+                self._bridge_failed(bridge, reason, owner)
+            else:
+                self.pending[owner] = f"{owner.label} is blocked until conntrack zone {zone} has been flushed"
+                unflushed.append(owner.label)
+        if unflushed:
+            more = len(unflushed) - MAX_NAMED_USERS
+            names = ", ".join(unflushed[:MAX_NAMED_USERS]) + (f" and {more} more" if more > 0 else "")
+            cause = self.failures.get(bridge_owner, f"bridge '{bridge}': a conntrack zone is not flushed yet")
+            self.failures[bridge_owner] = f"{cause}. This blocks {names}"
 
     def _reachable_bridges(self) -> list[str]:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]

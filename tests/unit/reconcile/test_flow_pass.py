@@ -317,6 +317,8 @@ def test_a_zone_stays_closed_while_a_bridge_that_is_not_declared_any_more_leads_
         step.open_zones(SimpleNamespace(read=lambda there=there: SimpleNamespace(owned=there)))
         if there is old:
             assert "bridge 'old' may still have flows" in str(step.failures)
+            assert "This blocks interface a:eth0" in str(step.failures)
+            assert [owner.entity for owner in step.pending] == ["interfaces/a:eth0"]
             assert not zone_uses(switch.flows) and not switch.flushed
     assert not step.failures and switch.flows == desired.flows["br"].whole
     assert [zone for zone, _ in switch.flushed] == [ZONE]

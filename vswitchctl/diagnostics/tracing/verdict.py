@@ -158,7 +158,7 @@ class Judge(FlowOrigins):
             return drop.with_reason("a flow that vswitchctl did not install drops the packet")
         if cookies.is_blocked(step.cookie) and (cause := self.owner(step)):
             return drop.with_reason(
-                f"{cause[0].entity.replace('s/', ' ', 1)} is blocked, because its conntrack zone still "
+                f"{cause[0].label} is blocked, because its conntrack zone still "
                 "belongs to another interface or router. To see the remedy, run: vswitchctl status"
             )
         for hooks in load_hooks(TraceHooks).values():

@@ -18,5 +18,11 @@ class Owner(NamedTuple):
         return f"{self.topology}/{self.entity}"
 
     @property
+    def label(self) -> str:
+        """Return the object's name for a message, such as 'interface web1:eth0' or 'router edge'."""
+        section, _, name = self.entity.partition("/")
+        return f"{section.removesuffix('s')} {name}"
+
+    @property
     def alias(self) -> str:
         return f"{OWNER_PREFIX}{self.topology}/{self.entity}"
