@@ -55,8 +55,9 @@ def block_zones(flows: FlowTable, uses: Collection[ZoneUse]) -> FlowTable:
 
     A replaced flow gets a marked cookie, so that a trace does not blame an ACL or a NAT rule for the drop.
     """
-    return flows | {
+    blocked = {
         key: (use[1] | BLOCKED_RULE).to_bytes(8, "big") + value[8:_INSTRUCTIONS_OFFSET]
         for key, value in select_zone_flows(flows).items()
         if (use := zone_use(key, value)) is not None and use in uses
     }
+    return {**flows, **blocked}

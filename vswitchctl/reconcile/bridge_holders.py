@@ -1,4 +1,4 @@
-"""Track who holds the numbers under which each bridge keeps state, and find the numbers that change hands.
+"""Track the holders of the numbers under which each bridge keeps state, and notice when they change.
 
 The comparison needs only the saved holders and the current topologies. It therefore gives the same result
 whether the daemon has seen every change or only the last one. `released_state.py` deletes the state.

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state.holders import NOBODY, Holder
+from vswitchctl.model.state.holders import NO_HOLDER, Holder
 from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.zones import ZoneUse, block_zones, zone_uses
@@ -85,7 +85,7 @@ class Zones:
         holders = dict(self.holders)
         for zone in zones:
             user, record = self._users[zone], self._records.get(zone)
-            holders[zone] = NOBODY
+            holders[zone] = NO_HOLDER
             if user == NO_USER:
                 continue
             claim = _find(self._declared.claims(zone), user)
@@ -99,7 +99,7 @@ class Zones:
                 self._users[zone] = NO_USER
                 if claim is not None:
                     self.to_block.add(claim.owner.topology)
-        confirmed = {zone: holders[zone] for zone in zones if holders[zone] is not NOBODY}
+        confirmed = {zone: holders[zone] for zone in zones if holders[zone] is not NO_HOLDER}
         if not confirmed.items() <= self._records.items():
             self._records |= confirmed
             self._file.write(self._records.items())

@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.state.holders import NOBODY, Holder, InstalledHolders
+from vswitchctl.model.state.holders import NO_HOLDER, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclLogLine
@@ -126,10 +126,10 @@ class AclLog:
         return self._rules.get(number)
 
     def _holder(self, logged: _LoggingRule, packet: PacketIn) -> Holder:
-        """Return the interface whose ACL a packet has matched, or NOBODY if it is unknown."""
+        """Return the interface whose ACL a packet has matched, or NO_HOLDER if it is unknown."""
         name = logged.topology.name
         holder = self._zones(self._intent, self._host).holder(packet.register(ZONE), self._installed())
-        return holder if holder and holder.interface and holder.owner.topology == name else NOBODY
+        return holder if holder and holder.interface and holder.owner.topology == name else NO_HOLDER
 
     def _write(self, logged: _LoggingRule, holder: Holder, packet: PacketIn, left_out: int) -> None:
         number, topology = self._last + 1, logged.topology.name

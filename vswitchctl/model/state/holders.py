@@ -1,4 +1,4 @@
-"""The data types that say who holds a number, such as a conntrack zone, a VLAN tag or a meter ID."""
+"""The data types for the holder of a number, such as a conntrack zone, a VLAN tag or a meter ID."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Holder(NamedTuple):
         )
 
 
-NOBODY: Final = Holder(Owner("", ""))
+NO_HOLDER: Final = Holder(Owner("", ""))
 """The holder of a conntrack zone that has been taken from its last holder, and has not been flushed since."""
 
 NumberKind = Literal["tag", "port", "meter", "audit", "rules"]
