@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
 from collections.abc import Iterator
 from functools import partial
@@ -11,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.database.clients import Client
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.diagnostics.telemetry.journal import Journal
@@ -104,16 +106,20 @@ def test_a_member_follows_the_dhcp_settings_of_its_port_group(
             assert services["dhcp"].reservations.endswith(f",{lease_time or 'vm1.web.internal'}\n")
 
 
-def test_members_of_two_topologies_on_a_host_share_no_connections(
-    hosts: tuple[IntentDatabase, IntentDatabase],
-) -> None:
-    """Else packets of a tenant's connection would pass the ACLs of another's machine with that address."""
-    one, _ = hosts
+def join_two_topologies(one: Client) -> None:
     one.write(site(), {})
     second = SITE.replace("name: site", "name: site2").replace("libvirt: true", "libvirt: web2")
     second = second.replace("br1", "sw1").replace("br2", "sw2").replace("{ends: [sw1, sw2]}", "")
     one.write(load_text(second).require(), {})
     one.report_members([nic(1), nic(2)._replace(topology="site2")])
+
+
+def test_members_of_two_topologies_on_a_host_share_no_connections(
+    hosts: tuple[IntentDatabase, IntentDatabase],
+) -> None:
+    """Else packets of a tenant's connection would pass the ACLs of another's machine with that address."""
+    one, _ = hosts
+    join_two_topologies(one)
     zones = [member.zone for stored in one.read().values() for member in stored.members]
     assert len(set(zones)) == 2
 
@@ -238,3 +244,19 @@ class Here(Membership):
 def addresses(database: IntentDatabase, topology: Topology | None = None) -> dict[str, tuple[str, ...]]:
     topology = topology or database.read()["site"].topology
     return {end: interface.ip for end, interface in topology.endpoints().items()}
+
+
+def test_nics_of_two_topologies_that_were_given_one_zone_do_not_share_it(
+    hosts: tuple[IntentDatabase, IntentDatabase], intent_db_socket: Path
+) -> None:
+    """Two hosts that each run only one of the topologies can choose the same zone."""
+    one, _ = hosts
+    join_two_topologies(one)
+    collide = {"op": "update", "table": "Member", "where": [["network", "!=", ""]], "row": {"zone": 40000}}
+    run("ovsdb-client", "transact", f"unix:{intent_db_socket}", json.dumps(["vswitchctl", collide]))
+
+    def zones() -> list[int]:
+        return [member.zone for stored in one.read().values() for member in stored.members]
+
+    until(lambda: 40000 in zones(), "the client sees the rows")
+    assert zones() == [40000, 65535]

@@ -21,7 +21,7 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored, zone_entity
-from vswitchctl.model.state.members import libvirt_names
+from vswitchctl.model.state.members import Member, libvirt_names
 from vswitchctl.model.topology import (
     VLAN_MAX,
     VLAN_MIN,
@@ -191,6 +191,23 @@ def zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     for name, router in topology.routers.items():
         if router.outside is not None:
             yield f"routers/{name}", EVERYWHERE
+
+
+def separate_joined_zones(members: Mapping[str, tuple[Member, ...]]) -> dict[str, tuple[Member, ...]]:
+    """Replace the zone of each joined NIC that shares it with a NIC of another topology.
+
+    The host of a NIC chooses its zone, and sees only its own topologies. A host that runs both topologies
+    uses the replacement for itself, which works because a migration copies connections by interface.
+    """
+    zones = {topology: {nic.zone for nic in nics} for topology, nics in members.items()}
+    used, earlier, separated = set[int]().union(*zones.values()), set[int](), dict(members)
+    free = (zone for zone in reversed(ZONES) if zone not in used)
+    for topology in sorted(members):
+        if replaced := dict(zip(sorted(zones[topology] & earlier), free, strict=False)):
+            nics = members[topology]
+            separated[topology] = tuple(nic._replace(zone=replaced.get(nic.zone, nic.zone)) for nic in nics)
+        earlier |= zones[topology]
+    return separated
 
 
 def allocate_meters(

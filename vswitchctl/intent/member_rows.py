@@ -39,8 +39,8 @@ from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.members import JoiningNic, Member
 from vswitchctl.model.topology import Vm
-from vswitchctl.topology.addresses.automatic import NetworkAddresses, Taken
-from vswitchctl.topology.members import LAST_ZONE, addresses
+from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.topology.members import LAST_ZONE
 
 LOG = logging.getLogger(__name__)
 
@@ -74,11 +74,6 @@ def guard_unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
         "where": [["topology", "==", topology], ["network", "!=", ""]],
         "columns": columns, "until": "==", "rows": rows,
     }  # fmt: skip
-
-
-def member_addresses(tables: Any, topology: str) -> Taken:
-    """Return the IP addresses of the NICs that joined a topology's networks through libvirt."""
-    return addresses(read_members(tables).get(topology, ()))
 
 
 class MembersCommand(IntentCommand):

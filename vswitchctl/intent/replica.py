@@ -16,6 +16,7 @@ from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns, read_references
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.intent.allocation import separate_joined_zones
 from vswitchctl.intent.basis_reader import BasisReader
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.history_rows import StoredHistory, read_history
@@ -179,7 +180,8 @@ class Replica:
             for name in rows.keys() & hosts.keys()
         }
         # Reuse the previous tuple if a topology's VM NICs are unchanged, to avoid recompiling the topology.
-        self._members = _reuse_unchanged(self._members, {name: claims[name].members() for name in claims})
+        members = separate_joined_zones({name: claims[name].members() for name in claims})
+        self._members = _reuse_unchanged(self._members, members)
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
         self._claims_outdated, self._claims_were_read, self._claim_inputs = False, True, inputs

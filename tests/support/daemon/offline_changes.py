@@ -8,8 +8,8 @@ from contextlib import closing, contextmanager
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.database.clients import Client
 from tests.support.waiting import PATIENCE
-from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.topology.load import load_text
 
 
@@ -25,7 +25,7 @@ def daemon_stopped(stack: Stack) -> Iterator[None]:
 
 def store(stack: Stack, text: str) -> None:
     """Store a topology, as the daemon of another host does."""
-    with closing(IntentDatabase(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)) as database:
+    with closing(Client(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)) as database:
         database.write(load_text(text).require(), {})
 
 
