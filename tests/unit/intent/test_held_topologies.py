@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.commands import run
-from tests.support.database.clients import Client, Open, acl, connect, fine, lans, rich
+from tests.support.database.clients import Client, Open, acl, connect, lans, rich
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.waiting import until
 from vswitchctl.intent.saved_rows import RowFile
@@ -54,7 +54,7 @@ def test_the_other_topologies_are_saved(connect: Open, file: RowFile, is_restart
     writer.save(file)
     changes = (
         lambda: writer.write(lans("held", "b", "c", description="new"), {}, confirm=600),
-        lambda: writer.write_policy(other.name, acl("new", 22), fine),
+        lambda: writer.write_policy(other.name, acl("new", 22)),
         lambda: writer.write(lans("created", "a"), {}),
         lambda: writer.write(lans("held", "d"), {}, confirm=600),
         lambda: writer.delete("destroyed"),
