@@ -16,7 +16,12 @@ if TYPE_CHECKING:
     from playwright.sync_api import Browser
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.tiers", "tests.support.datapaths", "tests.support.daemon.sharing"]
+pytest_plugins = [
+    "tests.support.tiers",
+    "tests.support.datapaths",
+    "tests.support.daemon.sharing",
+    "tests.support.soak.options",
+]
 
 # Who starts the tests in the background may have them ignore Ctrl-C, and all that they start: signal(7).
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

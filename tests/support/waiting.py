@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from vswitchctl.time_scale import scaled
@@ -12,6 +12,8 @@ T = TypeVar("T")
 
 PATIENCE = scaled(60.0)
 """Seconds that a wait for something certain may take on a slow machine."""
+
+MAX_SHOWN_PROBLEMS = 30
 
 
 def until(condition: Callable[[], T | None], what: str, seconds: float = PATIENCE) -> T:
@@ -27,3 +29,18 @@ def until(condition: Callable[[], T | None], what: str, seconds: float = PATIENC
         time.sleep(min(1.0, max(0.05, now - began)))
         began = time.monotonic()
     return value
+
+
+def until_no_problems(find: Callable[[], Iterable[str]], what: str, seconds: float = PATIENCE) -> None:
+    """Call `find` until it describes no problem. A failure shows the problems of the last call."""
+    problems: list[str] = []
+
+    def is_clear() -> bool:
+        problems[:] = find()
+        return not problems
+
+    try:
+        until(is_clear, what, seconds)
+    except AssertionError as error:
+        error.add_note("\n".join(problems[:MAX_SHOWN_PROBLEMS]))
+        raise

@@ -1,0 +1,31 @@
+"""Random operations and faults in a lab of four hosts. `tests/support/soak` describes the checks."""
+
+import pytest
+
+from tests.support.soak.driver import run_soak
+from tests.support.soak.journal import Journal
+from tests.support.soak.options import chosen_seeds, chosen_steps
+from tests.support.soak.steps import select
+
+pytestmark = pytest.mark.alone
+
+BASE_SECONDS, SECONDS_PER_STEP = 600, 5
+
+
+def pytest_generate_tests(metafunc):
+    timeout = pytest.mark.timeout(BASE_SECONDS + SECONDS_PER_STEP * chosen_steps(metafunc.config))
+    metafunc.parametrize(
+        "seed", [pytest.param(seed, marks=timeout) for seed in chosen_seeds(metafunc.config)]
+    )
+
+
+def test_site_stays_correct_under_random_operations_and_faults(seed, pytestconfig, tmp_path, capsys):
+    kinds = select(pytestconfig.option.soak_only, pytestconfig.option.soak_without)
+    journal = Journal(seed)
+    try:
+        run_soak(tmp_path, journal, chosen_steps(pytestconfig), kinds)
+    finally:
+        with capsys.disabled():
+            print(f"\n{journal.summary()}")
+    writes = journal.counts["writes"]
+    assert writes["acknowledged"] > writes["refused"], "too few writes were stored for a meaningful test"
