@@ -12,6 +12,10 @@ from tests.support.soak.packets import check_packets, namespace_of
 from tests.support.soak.site import Site
 from tests.support.soak.sockets import tcp_servers
 from tests.support.waiting import until_no_problems
+from vswitchctl.time_scale import scaled
+
+FOLLOW_UP_TIMEOUT = scaled(25.0)
+"""After the hosts have converged, their VMs, clean-up and health have this many seconds to follow."""
 
 _SETTLED = "in-sync", "pending"
 """A topology stays pending while one of its VMs is not running."""
@@ -25,10 +29,10 @@ def check_site(site: Site) -> None:
         history.check(site.hosts[site.rng.choice(MEMBERS)])
     endpoints = await_endpoints(site)
     check_addresses(site, endpoints)
-    until_no_problems(lambda: leftovers(site), "nothing is left of the removed topologies")
+    until_no_problems(lambda: leftovers(site), "nothing is left of the removed topologies", FOLLOW_UP_TIMEOUT)
     servers = {end.node: namespace_of(site, end) for end in endpoints if end.ip and not end.vm}
     with tcp_servers(servers | {"outside": site.outside}):
-        until_no_problems(lambda: _status_problems(site), "`status` reports no problem")
+        until_no_problems(lambda: _status_problems(site), "`status` reports no problem", FOLLOW_UP_TIMEOUT)
         if MAIN in site.documents:
             check_packets(site, endpoints)
     site.witness.check()
@@ -51,7 +55,7 @@ def await_endpoints(site: Site) -> list[Endpoint]:
         endpoints[:] = read_endpoints(site, site.hosts["hv2"])
         return misplaced(site, endpoints)
 
-    until_no_problems(find_misplaced, "the namespaces and the VMs are in their places")
+    until_no_problems(find_misplaced, "the namespaces and the VMs are in their places", FOLLOW_UP_TIMEOUT)
     return endpoints
 
 

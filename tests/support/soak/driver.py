@@ -32,6 +32,9 @@ ROUNDS_WITHOUT_FAULTS = 2
 FAULT_DELAYS = 0.0, 0.02, 0.1, 0.4
 """A fault strikes up to one of these numbers of seconds after the start of an operation."""
 
+FAULT_DURATIONS = 0.0, scaled(1.5), scaled(4.0)
+"""The operations of a round are spread out, so that some faults outlast the detection and the failover."""
+
 REPLY_PATIENCE, REPLY_PATIENCE_DURING_FAULT = scaled(5.0), 0.7
 """After this many seconds, the next step begins although an operation is still in progress."""
 
@@ -94,6 +97,7 @@ class _Driver:
         site = self._site
         moments = site.rng.sample(range(self._round_length * 2 // 3), len(fault_kinds))
         strikes = dict(zip(moments, fault_kinds, strict=True))
+        pause = site.rng.choice(FAULT_DURATIONS) / self._round_length
         for moment in range(self._round_length):
             requests = []
             if len(site.histories[MAIN].unchecked) < MAX_UNCHECKED_WRITES:
@@ -108,6 +112,7 @@ class _Driver:
                 requests, REPLY_PATIENCE_DURING_FAULT if site.faults else REPLY_PATIENCE
             ).done:
                 request.result()
+            time.sleep(pause if site.faults else 0)
 
     def _destroy_everything(self) -> None:
         site = self._site

@@ -61,6 +61,9 @@ def leftovers(site: Site) -> Iterator[str]:
         if not documents:
             yield from (f"{host.name} has {link}" for link in links if "vswitchctl:" in link)
             yield from (f"{host.name} has {thing}" for thing in _services(host))
+        if not documents and not host.domains():  # A libvirt network stays while a VM refers to it.
+            networks = site.lab.run(host.name, "virsh", "-q", "net-list", "--all", "--name").split()
+            yield from (f"{host.name} has the libvirt network {name}" for name in networks)
 
 
 def _services(host: Host) -> Iterator[str]:
@@ -68,8 +71,6 @@ def _services(host: Host) -> Iterator[str]:
         yield from (f"{directory}/{path.name}" for path in host.path(directory).glob("*"))
     if host.lab.succeeds(host.name, "pgrep", "-x", "dnsmasq"):
         yield "a dnsmasq process"
-    networks = host.lab.run(host.name, "virsh", "-q", "net-list", "--all", "--name").split()
-    yield from (f"the libvirt network {name}" for name in networks)
 
 
 def daemon_log(host: Host) -> str:
