@@ -18,8 +18,9 @@ from tests.support.commands import run
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
-from tests.support.waiting import until
+from tests.support.waiting import until, until_no_problems
 from vswitchctl.features.nat.hosts import shared_routers
+from vswitchctl.time_scale import scaled
 from vswitchctl.topology.load import load
 
 HOSTS = {"red-1": "hv1", "red-2": "hv2", "red-3": "hv3", "blue-1": "hv1", "blue-2": "hv3"}
@@ -60,7 +61,7 @@ class NatLab(Lab):
     def copied(self, active: str, *ports: str) -> bool:
         """Whether the next host in line knows translated connections to these ports."""
         order = [one.host for one in shared_routers(self.topology)[0].order]
-        command = "ovs-appctl --target /run/vswitchctl/ovs/ovs-vswitchd.*.ctl dpctl/dump-conntrack"
+        command = "OVS_RUNDIR=/run/vswitchctl/ovs ovs-appctl dpctl/dump-conntrack"
         said = self.run(order[order.index(active) + 1], "sh", "-c", command)
         return all(f"dport={port}" in said for port in ports)
 
@@ -166,6 +167,37 @@ def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses
             assert "the reply comes back" in lab.run("hv1", "vswitchctl", "trace", node, "198.51.100.62")
     finally:
         apply(lab.file.read_text())
+
+
+def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLab) -> None:
+    """The restarted host is briefly active. Without its daemon, the first host cannot undo any damage."""
+    active, standby, _ = (one.host for one in shared_routers(lab.topology)[0].order)
+
+    def count_resignations() -> int:
+        events = lab.api(standby, "/events:latest?kind=gateway&host=.")
+        return sum(event["kind"] == "gateway.left" and "'wan'" in event["message"] for event in events)
+
+    def unreachable_nodes() -> list[str]:
+        ping = "ping", "-c1", "-W1", OUTSIDE
+        return [
+            node for node, host in HOSTS.items() if not lab.succeeds(host, "ip", "netns", "exec", node, *ping)
+        ]
+
+    until(lambda: lab.translating() == active, "the first host translates")
+    until_no_problems(unreachable_nodes, "all nodes reach the outside")
+    resignations = count_resignations()
+    try:
+        lab.ok("fail", "daemon", active)
+        lab.machine(standby).kill("ovs")
+        until(lambda: count_resignations() > resignations, "the restarted host is a standby host again")
+        # Linux would soon ask for the address again, but other routers keep an announced MAC for hours.
+        announced_mac = lab.topology.lan_gateway_mac("wan", f"rack-br-{standby}")
+        lab.site.run(*f"ip -n router neigh replace {SEEN['red-1']} lladdr {announced_mac} dev eth0".split())
+        until_no_problems(unreachable_nodes, "all nodes still reach the outside", scaled(10))
+    finally:
+        lab.site.run(*f"ip -n router neigh del {SEEN['red-1']} dev eth0".split())
+        lab.ok("heal")
+        until(lambda: lab.in_sync(active) and lab.translating() == active, "the first host is back")
 
 
 def test_connections_go_on_when_the_host_that_translates_them_fails_and_is_back(lab: NatLab) -> None:

@@ -49,7 +49,8 @@ FrameBuilder = Callable[[Subject], Iterable[Frames]]
 class Announcement(Generic[Subject]):
     """A request to announce addresses or gateways to the network, for example by gratuitous ARP.
 
-    The first announcement is sent immediately. `intervals` lists the delays between the repetitions.
+    The first announcement is sent after `delay` seconds. `intervals` lists the delays between the
+    repetitions.
     """
 
     subjects: Sequence[Subject]
@@ -58,6 +59,7 @@ class Announcement(Generic[Subject]):
     """This callback returns False to cancel the remaining repetitions of the announcement."""
     refresh_interval: float | None = None
     """If set, the announcement repeats indefinitely at this interval after its initial repetitions."""
+    delay: float = 0.0
 
 
 class AnnouncementSource(ABC, Generic[Subject]):
@@ -92,9 +94,9 @@ class _Schedule(Generic[Subject]):
     `due` is the monotonic time of the next repetition, and is infinite after the last repetition.
     """
 
-    def __init__(self, announcement: Announcement[Subject]) -> None:
+    def __init__(self, announcement: Announcement[Subject], now: float) -> None:
         self.announcement = announcement
-        self.due = -inf
+        self.due = now + announcement.delay
         self.unsent = list(announcement.subjects)
         self._intervals = iter(announcement.intervals)
 
@@ -133,7 +135,7 @@ class Announcer(Worker, Watcher, Generic[Subject]):
         Returns None if no announcements remain. Raises Unreachable.
         """
         last_pass = self._loop.snapshot().last_pass
-        self._schedules.extend(map(_Schedule, self._source.find_new(last_pass)))
+        self._schedules.extend(_Schedule(new, self._clock()) for new in self._source.find_new(last_pass))
         self._schedules = [schedule for schedule in self._schedules if schedule.announcement.is_wanted()]
         budget, shortest_wait = (MAX_COPIES, BATCH_INTERVAL) if self._source.is_rate_limited else (inf, 0.0)
         build_frames = self._source.frame_builder(last_pass)

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.features.lan.gateway_announcements import ActiveGateways
+from vswitchctl.features.lan.gateway_announcements import DOUBT_DELAY, ActiveGateways
 from vswitchctl.model.state.resources import AnsweredGateway, DesiredState, Owner
 from vswitchctl.reconcile.announcer import (
     MAX_COPIES,
@@ -78,6 +78,17 @@ def test_macs_that_never_send_are_refreshed_every_minute() -> None:
     host = Host(ActiveGateways(), GATEWAY._replace(macs=(0x020000000002,)))
     host.run_until(130)
     assert host.send_times == [0, 0, 1, 1, 3, 3, 63, 63, 123, 123]
+
+
+def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_active() -> None:
+    in_doubt = GATEWAY._replace(addresses=(), macs=(0x020000000002,), is_in_doubt=True)
+    staying, resigning = Host(ActiveGateways(), in_doubt), Host(ActiveGateways(), in_doubt)
+    resigning.run_until(DOUBT_DELAY / 2)
+    resigning.gateways = frozenset()
+    for host in (staying, resigning):
+        host.run_until(DOUBT_DELAY + 10)
+    assert staying.send_times == pytest.approx([DOUBT_DELAY, DOUBT_DELAY + 1, DOUBT_DELAY + 3])
+    assert resigning.send_times == []
 
 
 def test_a_gateway_that_becomes_inactive_is_not_announced_until_it_is_active_again() -> None:

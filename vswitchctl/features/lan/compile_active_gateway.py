@@ -125,7 +125,8 @@ def _gateway_addresses(
         alive = received.get((bridge, gateway.ofport), frozenset())
         macs = {hop.mac for router in routers for hop in router.hops} | {router.host for router in routers}
         addresses = *gateway.addresses, *((4, address) for address in gateway.pool)
-        yield AnsweredGateway(gateway.owner, *place, addresses, alive, tuple(sorted(macs)))
+        is_in_doubt = bool(gateway.before) and not alive
+        yield AnsweredGateway(gateway.owner, *place, addresses, alive, tuple(sorted(macs)), is_in_doubt)
     for router in routers:
         for floating in router.floating:
             if floating.address in gateway.own:

@@ -10,6 +10,7 @@ that physical switches do not flood their traffic.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -25,6 +26,7 @@ from vswitchctl.reconcile.announcer import (
     Frames,
 )
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.time_scale import scaled
 
 REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
@@ -33,6 +35,13 @@ REFRESH_INTERVAL: Final = 60.0
 """The seconds between two announcements of the MAC addresses that NAT uses.
 
 By default, physical switches forget a MAC address after 300 seconds (IEEE 802.1Q, section 8.8.3).
+"""
+
+DOUBT_DELAY: Final = scaled(2.0)
+"""A host that receives no heartbeats waits this many seconds before it announces the MAC addresses of NAT.
+
+After a restart, Open vSwitch needs up to 700 ms to report the heartbeats of the active host. An announcement
+in that time would draw the NAT traffic of all standby hosts away from the active host.
 """
 
 
@@ -50,12 +59,17 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
         previous, self._active = self._active, last_pass.desired.answered
         for gateway in self._active - previous:
-            yield Announcement(
+            announcement = Announcement(
                 subjects=[gateway],
                 intervals=REPEAT_INTERVALS,
                 is_wanted=partial(self._is_active, gateway),
                 refresh_interval=REFRESH_INTERVAL if gateway.macs else None,
             )
+            if gateway.is_in_doubt and gateway.macs:
+                yield replace(announcement, subjects=[gateway._replace(macs=())])
+                yield replace(announcement, subjects=[gateway._replace(addresses=())], delay=DOUBT_DELAY)
+            else:
+                yield announcement
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
         return _build_frames

@@ -497,7 +497,9 @@ class AnsweredGateway(NamedTuple):
     - `addresses` contains (IP version, address) pairs.
     - `heard` contains the IDs of the hosts from which this host receives heartbeats.
     - `macs` lists additional MAC addresses of this host. They are used only to receive traffic, so the host
-      must announce them to the physical switches.
+      must announce them to the physical switches. Every active host uses the same addresses.
+    - `is_in_doubt` is true for a standby host that has taken over while it receives no heartbeats at all. The
+      cause may be a restart of its own switch, in which case the previous host is still active.
     """
 
     owner: Owner
@@ -508,6 +510,7 @@ class AnsweredGateway(NamedTuple):
     addresses: tuple[tuple[int, int], ...]
     heard: frozenset[int]
     macs: tuple[int, ...] = ()
+    is_in_doubt: bool = False
 
 
 @dataclass(frozen=True, slots=True)
