@@ -42,6 +42,7 @@ def write_to_hanging_member(site):
     site.insist(closing, hanging)
     outdated_file = Write(MAIN, "file", value=site.newest(MAIN)[1], note="unchanged")
     site.insist(outdated_file, hanging)  # Afterwards, the file does not even change a line number.
+    await_convergence(site)  # An unfinished status report would hold up all writes of the daemon.
     site.break_host(hanging, "stop", "db")
     site.insist(_acl_write(site, "allow"), other)
     wait([site.start(partial(site.write, write, hanging)) for write in (closing, outdated_file)], PATIENCE)

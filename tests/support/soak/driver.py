@@ -75,9 +75,8 @@ class _Driver:
         check_site(self._site)
 
     def _has_unplayed_kinds(self) -> bool:
-        played = {name for one in ("operations", "faults", "scenarios") for name in self._journal.counts[one]}
         kinds = *self._kinds.operations, *self._kinds.faults, *self._kinds.scenarios
-        return any(kind.name not in played for kind in kinds)
+        return any(kind.name not in self._journal.played for kind in kinds)
 
     def _shuffle_rounds(self) -> list[Callable[[], None]]:
         """Return rounds that together contain each fault and each scenario."""

@@ -13,12 +13,14 @@ class Journal:
     def __init__(self, seed: int) -> None:
         self.seed, self.step = seed, 0
         self.counts = defaultdict[str, Counter[str]](Counter)
+        self.played = set[str]()
         self._began = time.monotonic()
         self._recent = deque[str](maxlen=RECENT_LINES)
         self._lock = threading.Lock()
 
     def begin_step(self, category: str, kind: str) -> None:
         self.step += 1
+        self.played.add(kind)
         self.count(category, kind)
         self.note(kind)
 
