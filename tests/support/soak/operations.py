@@ -201,5 +201,5 @@ def migrate(site: Site, host: Host, topology: str, name: str, target: str) -> bo
         return False
     newest = max(site.newest(topology)[0], site.histories[topology].acknowledged)
     is_certain = is_done and not site.faults and newest == generation
-    site.places.migrated(topology, name, newest, target if is_certain else None)
+    site.places.migrated(topology, name, range(generation, newest + 1), target if is_certain else None)
     return is_certain
