@@ -61,6 +61,11 @@ def test_a_removal_whose_reply_is_lost_is_not_reported_as_refused(link, unlucky)
     assert unlucky.write_policy("l", PolicyChange("acls", "web", None)).generation == 3
 
 
+def test_a_write_that_is_cancelled_after_it_was_stored_succeeds_once(link, unlucky):
+    link.cancel_request()
+    assert unlucky.write_policy("l", PolicyChange("acls", "web", None)).generation == 3
+
+
 def test_a_destroy_whose_reply_is_lost_spares_the_next_topology_of_that_name(link, unlucky, other):
     link.lose_reply(lambda: other.write(lans("l", "new"), {}))
     unlucky.delete("l")

@@ -17,7 +17,7 @@ from ovsdbapp.backend.ovs_idl import idlutils
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
-from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
+from vswitchctl.drivers.ovsdb.transaction import MAYBE_STORED, Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
 from vswitchctl.intent.saved_rows import UnsavedRows
@@ -363,7 +363,12 @@ class IntentConnection(Client):
         """
         if txn.commit() != txn.ERROR:
             return ApplyError("another client changed the intent database at the same time", "try again")
-        error = json.loads(txn.get_error())
+        try:
+            error = json.loads(txn.get_error())
+        except ValueError:
+            # The server has cancelled the request, as a relay does that loses its member after forwarding it
+            # (`ovsdb_txn_forward_cancel` in ovsdb/transaction-forward.c). The ovs library keeps no details.
+            return self.unreachable(MAYBE_STORED)
         reason = f"{error.get('error')}: {error.get('details', '')}"
         # This error comes from role-based access control. See RBAC in ovsdb-server(1).
         if error.get("error") == "permission error":

@@ -35,24 +35,35 @@ class LossyLink:
         self.remote = f"unix:{listener.getsockname()}"
         self._listener = listener
         self._server = server.removeprefix("unix:")
-        self._intercept: Callable[[dict], None] | None = None
+        self._intercept: Callable[[dict], bool] | None = None
         self._delayed: list[dict] = []
 
     def lose_reply(self, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Let the server run the transaction, call `meanwhile`, and then break the connection."""
 
-        def intercept(request: dict) -> None:
+        def intercept(request: dict) -> bool:
             self._send(request)
             meanwhile()
+            return False
+
+        self._intercept = intercept
+
+    def cancel_request(self) -> None:
+        """Let the server run the transaction, but reply with the error of a relay that lost its member."""
+
+        def intercept(request: dict) -> bool:
+            self._send(request)
+            return True
 
         self._intercept = intercept
 
     def delay_request(self, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Keep the transaction for `deliver`, call `meanwhile`, and then break the connection."""
 
-        def intercept(request: dict) -> None:
+        def intercept(request: dict) -> bool:
             self._delayed.append(request)
             meanwhile()
+            return False
 
         self._intercept = intercept
 
@@ -96,8 +107,13 @@ class LossyLink:
                         return
                     if source is client and self._intercept is not None and b'"transact"' in data:
                         intercept, self._intercept = self._intercept, None
-                        intercept(next(m for m in _messages(client, data) if m.get("method") == "transact"))
-                        return
+                        request = next(m for m in _messages(client, data) if m.get("method") == "transact")
+                        if not intercept(request):
+                            return
+                        client.sendall(
+                            json.dumps({"id": request["id"], "result": None, "error": "canceled"}).encode()
+                        )
+                        continue
                     (server if source is client else client).sendall(data)
 
 
