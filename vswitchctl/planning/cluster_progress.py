@@ -11,7 +11,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from vswitchctl.intent.full_replica import Database
@@ -76,9 +76,16 @@ class ClusterOperations:
     def get(self, operation_id: str) -> OperationView:
         """Return the current state of an operation on all hosts. Raises NotFound and Unreachable."""
         view, spread = self._operations.get(operation_id), self._spread.get(operation_id)
-        return (
-            view if spread is None else _combine_progress(view, spread, self._database.reports(view.topology))
-        )
+        return view if spread is None else self._combine(view, spread, self._database.reports(view.topology))
+
+    def _combine(self, own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
+        """Combine the progress of all hosts. A host that a later change has removed will never report."""
+        if unreported := spread.hosts - reports.keys():
+            stored = self._database.read().get(own.topology)
+            if stored is None or stored.generation > own.generation:
+                removed = unreported - (stored.hosts if stored else frozenset())
+                spread = replace(spread, hosts=spread.hosts - removed, left=spread.left | removed)
+        return _combine_progress(own, spread, reports)
 
     def is_here_alone(self, operation_id: str) -> bool:
         """Check whether an operation, such as an apply, affects only the local host.
@@ -100,7 +107,7 @@ class ClusterOperations:
         while True:
             local_view = self._operations.get(operation_id)
             reports = self._database.reports(local_view.topology)
-            view, remaining = _combine_progress(local_view, spread, reports), deadline - time.monotonic()
+            view, remaining = self._combine(local_view, spread, reports), deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 
 import pytest
 
@@ -23,6 +24,10 @@ class Said:
     def __init__(self) -> None:
         self._reports: Reports = {}
         self._changed = threading.Condition()
+        self.intent = {"t": stored("hv1", "hv2", "hv3")}
+
+    def read(self) -> dict[str, Stored]:
+        return self.intent
 
     def say(self, host: str, generation: int, status: str = "in-sync", reason: str = "") -> None:
         with self._changed:
@@ -89,6 +94,17 @@ def test_a_host_without_a_part_waits_for_the_others_alone(everywhere: ClusterOpe
     view = everywhere.begin("apply", stored("hv2"), 0)
     assert view.state is RUNNING
     said.say("hv2", 3)
+    assert everywhere.get(view.id).state is DONE
+
+
+@pytest.mark.parametrize("later", [{}, {"t": replace(stored("hv2"), generation=4)}])
+def test_a_host_that_a_later_change_has_removed_is_not_awaited(
+    everywhere: ClusterOperations, said: Said, later: dict[str, Stored]
+) -> None:
+    view = everywhere.begin("apply", stored("hv2", "hv3"), 0)
+    said.say("hv2", 3)
+    assert everywhere.get(view.id).state is RUNNING
+    said.intent = later
     assert everywhere.get(view.id).state is DONE
 
 
