@@ -104,7 +104,8 @@ def file(tmp_path: Path) -> Iterator[Path]:
 def test_a_next_hop_is_down_until_it_replies(stack: Stack, file: Path) -> None:
     stack.apply(file)
     until(lambda: next_hops(stack) == all_ok_except(VIRTUAL_IP), "only the virtual IP has no holder")
-    (problem,) = stack.json("status", code=1)["problems"]
+    problem, *others = stack.json("status", code=1)["problems"]
+    assert others == [], problem
     assert f"next hop {VIRTUAL_IP} in network lan does not reply to ARP requests" in problem["reason"]
     add_address(VIRTUAL_IP)
     until(lambda: next_hops(stack) == all_ok_except(), "all next hops reply")

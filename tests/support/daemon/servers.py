@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from tests.support.daemon.stack import Stack, kill
 from tests.support.waiting import until
 
@@ -18,8 +16,10 @@ PIDFILES = {
 
 def server_pid(stack: Stack, name: str) -> int | None:
     """As its pidfile has it, which a crash leaves behind."""
-    file: Path = stack.run_dir / PIDFILES[name]
-    return int(file.read_text() or 0) if file.exists() else None
+    try:
+        return int((stack.run_dir / PIDFILES[name]).read_text() or 0)
+    except FileNotFoundError:
+        return None
 
 
 def crash(stack: Stack, name: str) -> int:

@@ -25,8 +25,12 @@ class SharedDaemon:
         self._borrowers = 0
 
     def start(self) -> None:
-        """Start the daemon unless it runs. Replace it after a failed test, which may have damaged it."""
-        if self._session.testsfailed > self._failures_at_start:
+        """Start the daemon unless it runs. Replace it if a test may have left a trace in it.
+
+        A failed test may have damaged the daemon, and `doctor` reports every restart of one of its servers.
+        """
+        has_restarts = self._stack is not None and (self._stack.run_dir / "restarts.json").exists()
+        if has_restarts or self._session.testsfailed > self._failures_at_start:
             self.stop()
         if self._stack is None:
             self._failures_at_start = self._session.testsfailed
