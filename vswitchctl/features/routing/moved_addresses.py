@@ -126,10 +126,14 @@ def find_moved_addresses(
 ) -> Iterator[Address]:
     """Yield the IP addresses whose MAC address or bridge has changed.
 
-    Neighbours or external switches have stale entries for these addresses.
+    Neighbours or external switches have stale entries for these addresses. A gateway's MAC address depends on
+    the name of its network, so a gateway has also moved if its network was renamed.
     """
+    gone_gateways = {
+        address[1:]: holder for address, holder in before.items() if not holder.end and address not in now
+    }
     for address, holder in now.items():
-        former = before.get(address, holder)
+        former = before.get(address) or (holder if holder.end else gone_gateways.get(address[1:], holder))
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
             yield address
 

@@ -42,6 +42,20 @@ def test_an_address_at_another_mac_or_bridge_has_moved() -> None:
     assert changes(first, remade) == [FIVE]
 
 
+def test_the_gateway_of_a_renamed_network_has_moved() -> None:
+    def routed(*names: str) -> Topology:
+        networks = {
+            name: {"tenant": "red", "subnets": ["10.0.0.0/24"], "gateway": "10.0.0.5"} for name in names
+        }
+        routers = {f"r-{name}": {"tenant": "red", "networks": [name]} for name in names}
+        return Topology.model_validate(
+            {"name": "t", "tenants": {"red": {}}, "networks": networks, "routers": routers}
+        )
+
+    assert changes(routed("old"), routed("lan")) == [FIVE]
+    assert not changes(routed("old"), routed("old", "lan"))
+
+
 def test_new_addresses_and_those_that_stay_are_not_announced() -> None:
     first = topology({"a": "10.0.0.5/24"})
     assert not changes(first, topology({"a": "10.0.0.5/24", "b": "10.0.0.6/24", "c": "10.0.0.7/24"}))
