@@ -19,13 +19,13 @@ def pytest_generate_tests(metafunc):
     )
 
 
-def test_site_stays_correct_under_random_operations_and_faults(seed, pytestconfig, tmp_path, capsys):
+def test_site_stays_correct_under_random_operations_and_faults(seed, pytestconfig, tmp_path):
     kinds = select(pytestconfig.option.soak_only, pytestconfig.option.soak_without)
     journal = Journal(seed)
     try:
         run_soak(tmp_path, journal, chosen_steps(pytestconfig), kinds)
     finally:
-        with capsys.disabled():
+        with pytestconfig.pluginmanager.get_plugin("capturemanager").global_and_fixture_disabled():
             print(f"\n{journal.summary()}")
     writes = journal.counts["writes"]
     assert writes["acknowledged"] > writes["refused"], "too few writes were stored for a meaningful test"
