@@ -11,7 +11,7 @@ from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.prepared import Basis
 from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
 from vswitchctl.intent.rows import Part
-from vswitchctl.intent.tables import CLAIMS, HOST, MEMBER
+from vswitchctl.intent.tables import CLAIMS, CONFIRMATION, HOST, MEMBER
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
@@ -51,6 +51,7 @@ class BasisReader:
         if version != self._members_version:
             self._members, self._members_version = read_members(tables), version
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
+        unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}
         return Basis(
             stored or self._same_absent(Stored(Topology(name=name), 0, {})),
             self._claims(others),
@@ -58,4 +59,5 @@ class BasisReader:
             self._members,
             self._same_hosts(hosts),
             self._host,
+            stored is not None and (name, stored.generation) in unconfirmed,
         )

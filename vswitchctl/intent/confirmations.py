@@ -66,8 +66,8 @@ def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
                 f"rolled back at {until}"
             ),
             (
-                f"first confirm the pending change with 'vswitchctl confirm {name}'. Alternatively, apply "
-                "your new change with the option --confirm"
+                f"first confirm the pending change with 'vswitchctl confirm {name}'. Alternatively, put "
+                "your new change into the topology file, and apply the file with the option --confirm"
             ),
         )
 

@@ -78,7 +78,7 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
         for row, lagging in _with_lagging_hosts(tables)
         if not lagging
     ]
-    if owners and (hosts := before.hosts & _registered(tables)):
+    if owners and (hosts := _hosts_with_a_part(tables, before)):
         row = {
             "topology": before.topology.name,
             "generation": generation,
@@ -87,6 +87,12 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
         }
         operations.append({"op": "insert", "table": FREED_NUMBERS, "row": row})
     return operations
+
+
+def _hosts_with_a_part(tables: Any, stored: Stored) -> set[str]:
+    """Return the hosts of a topology, and the former hosts that have not removed their part yet."""
+    reporting = (row.host for row in tables[APPLIED].rows.values() if row.topology == stored.topology.name)
+    return _registered(tables).intersection((*stored.hosts, *reporting))
 
 
 def _decode(key: str) -> Number:

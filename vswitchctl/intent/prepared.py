@@ -33,6 +33,8 @@ class Basis:
     hosts: Mapping[str, StoredHost] = field(default_factory=dict)
     receiver: str = ""
     """The host that has received the request. It becomes the home of a new topology."""
+    is_unconfirmed: bool = False
+    """True if the stored generation awaits confirmation."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,7 +75,8 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
         home,
         places=allocate_rules(topology, stored),
     )
-    warnings = (issue._replace(severity="warning") for issue in (*stored_errors, *numbers.warnings))
+    issues_left = (*stored_errors, *numbers.warnings, *_confirmation_warning(basis))
+    warnings = (issue._replace(severity="warning") for issue in issues_left)
     return Prepared(
         after,
         replace(change, sources=merged.changed_sources),
@@ -83,6 +84,17 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
         numbers.freed,
         tuple(str(finding_at(issue, Place("topology"))) for issue in warnings),
     )
+
+
+def _confirmation_warning(basis: Basis) -> Iterator[Issue]:
+    """Only the write knows whether it asks for a confirmation itself, so a plan can only warn."""
+    if basis.is_unconfirmed:
+        yield Issue(
+            (),
+            f"generation {basis.stored.generation} is not confirmed yet, so only a rollback or an apply with "
+            "--confirm is accepted",
+            f"to make any other change, first run 'vswitchctl confirm {basis.stored.topology.name}'",
+        )
 
 
 def _assign_addresses(merged: Merged, basis: Basis) -> Topology:

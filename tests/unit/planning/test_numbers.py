@@ -123,6 +123,29 @@ def test_the_vni_of_a_destroyed_topology_waits_for_the_last_host(hosts, late):
     assert hosts.db.submit(site(GREEN, name="u")).vnis == {"green": 1}
 
 
+def test_a_host_that_was_removed_while_it_lagged_still_holds_back_numbers(hosts):
+    def on(*names):
+        return "{" + ", ".join(f"{name}: {{address: 192.0.2.{name[-1]}/24}}" for name in names) + "}"
+
+    hosts.db.submit(site(RED))
+    hosts.catch_up("hv1", "hv2")
+    for networks in (RED, ""):
+        hosts.db.submit(site(networks, hosts=on("hv1", "hv3")))
+        hosts.catch_up("hv1")
+    assert numbers(hosts.db.submit(site(GREEN, hosts=on("hv1", "hv3"))), "green") == (2, 2)
+    hosts.catch_up("hv2")
+    assert numbers(hosts.db.submit(site(f"{GREEN}, {LAN}")), "lan") == (1, 1)
+
+
+def test_a_plan_warns_while_a_change_awaits_confirmation(hosts):
+    hosts.db.submit(site(RED))
+    hosts.db.submit(site(LAN), confirm=600)
+    (warning,) = hosts.warnings(site(LAN))
+    assert "generation 2 is not confirmed yet" in warning
+    hosts.db.confirm("t")
+    assert not hosts.warnings(site(LAN))
+
+
 def test_a_forgotten_host_holds_back_no_number(hosts):
     hosts.db.submit(site(RED))
     hosts.db.delete("t")
