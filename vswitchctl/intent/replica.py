@@ -32,6 +32,7 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.members import MemberNodes
 
@@ -54,6 +55,7 @@ class _Entry:
     part: Part
     places: dict[UUID, RowLocation]
     stored: Stored | None = None
+    runnable: DanglingReferences = field(default_factory=DanglingReferences)
     joined: MemberNodes = field(default_factory=MemberNodes)
     claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_refused_claims))
     current: RuntimeState = field(default_factory=RuntimeState)
@@ -146,7 +148,7 @@ class Replica:
             self._decide_claims(entries)
         for entry in entries:
             name = entry.part.columns["name"]
-            joined = entry.joined(self._decoded(entry), self._members.get(name, ()))
+            joined = entry.joined(entry.runnable(self._decoded(entry)), self._members.get(name, ()))
             yield name, entry, entry.claimed(joined, self._refused_claims.get(name, ()))
 
     def _decide_claims(self, entries: Iterable[_Entry]) -> None:

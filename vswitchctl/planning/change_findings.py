@@ -31,7 +31,9 @@ def locate(issue: Issue, merged: Merged) -> Finding:
             issue = issue._replace(
                 path=("nodes", node, "interfaces", interface) if exists else ("nodes", node)
             )
-    if any(node in merged.kept for node, _ in ends):
+    if merged.node and merged.node not in topology.nodes:
+        issue = issue._replace(remedy=f"remove this reference before you remove node '{merged.node}'")
+    elif any(node in merged.kept for node, _ in ends):
         separator = " Or " if issue.remedy.endswith("?") else "; or "
         issue = issue._replace(remedy=separator.join(filter(None, (issue.remedy, _REMOVAL_REMEDY))))
     return finding_at(issue, place_in(merged.sources, topology, issue.path))

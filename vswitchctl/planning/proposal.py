@@ -14,6 +14,7 @@ from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, topology_change_set
+from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.members import with_members
 from vswitchctl.topology.queries.current_hosts import apply_migrations
 
@@ -46,6 +47,8 @@ def with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
     """Copy the migrations and the NICs that joined through libvirt from `known` to a proposed topology."""
     if known is None:
         return candidate
+    if known.disconnected:  # A change cannot add a dangling reference, but it may leave one.
+        candidate = DanglingReferences()(candidate)
     return apply_migrations(with_members(replace(candidate, failed=known.failed), known.members), known.moves)
 
 

@@ -53,7 +53,7 @@ def disconnected_vm_warnings(
     These VMs joined one of the topology's networks through their libvirt XML.
     """
     # Return early if no VM has joined the topology through its libvirt XML.
-    if stored is None or stored.document is None:
+    if stored is None or not stored.members:
         return
     nodes = () if after is None else after.nodes.values()
     remaining_macs = {mac for node in nodes if isinstance(node, Vm) for mac in node.nics}

@@ -189,6 +189,15 @@ A blocking message says why an object is not ready, and makes `vswitchctl apply`
 StatusReporter = Callable[[StatusInputs], EntityStatus]
 
 
+def _report_disconnected_nodes(inputs: StatusInputs) -> EntityStatus:
+    return {}, {
+        Owner(name, f"nodes/{node}"): Remark("failed", reason)
+        for name, stored in inputs.intent.items()
+        if stored.concerns(inputs.host)
+        for node, reason in stored.disconnected.items()
+    }
+
+
 class HostState:
     """Reads a host's state and compiles its desired state, reusing the results for unchanged inputs.
 
@@ -359,7 +368,7 @@ class HostState:
     def _with_worker_status(self, desired: DesiredState, intent: Intent) -> DesiredState:
         """Add the status reports of the features' background workers to the desired state."""
         inputs = StatusInputs(self.host, intent, self.submitted, self.domains)
-        for report_status in self._status_reporters:
+        for report_status in (_report_disconnected_nodes, *self._status_reporters):
             pending, remarks = report_status(inputs)
             if pending or remarks:
                 desired = replace(

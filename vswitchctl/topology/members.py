@@ -102,7 +102,7 @@ def _add_members(join: Latest[_MemberLayout], stored: Stored, members: tuple[Mem
     return replace(
         stored,
         topology=topology.model_copy(update={"nodes": joined.nodes, "links": joined.links}),
-        document=topology,
+        document=stored.declared,
         sources=ChainMap(lines, sources),
         zones=joined.zones,
         meters=joined.meters,

@@ -286,11 +286,11 @@ def edit_errors(
     """Return the errors that an edit adds, and the errors of `before` that remain.
 
     An earlier release may have stored an error, which must block neither other edits nor its own correction.
-    If the edit affects only ACLs and groups, only those are checked.
+    If the edit affects only ACLs and groups, only those are checked. An unchanged topology is checked whole.
     """
     found: Iterable[Issue]
     former: Iterable[Issue] = ()
-    if before is not None and shares_layout(topology, before):
+    if before is not None and topology is not before and shares_layout(topology, before):
         subject = policy_subject(topology, before)
         found = _found(all_checks().policy, subject)
         former = _found(all_checks().policy, Subject(before, changed_policy=subject.changed_policy))

@@ -7,11 +7,14 @@ import pytest
 from tests.support.database.clients import acl, connect, overtaken, write_of
 from tests.support.database.intent_server import unclustered_server
 from tests.support.samples.prepared import basis_of, errors_of, prepared
+from tests.support.simulation.compiled import compiled_with_ports
 from vswitchctl.api.topology_parsing import FileParser
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl import flow_budget
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
+from vswitchctl.model.state.resources import Facts
+from vswitchctl.model.topology import Group
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.requests import DocumentRequest, NodeRequest, PolicyRequest
@@ -84,12 +87,50 @@ def test_a_stored_error_allows_other_edits_and_can_be_corrected_step_by_step(int
     assert errors_in(stored)
     assert errors_of(node("d", **interface), stored), "the error must not grow"
     edit = file(OFFICE + "description: edited\n")
-    assert prepare(edit, basis_of("office", stored)).warnings
+    for request in (edit, file(OFFICE)):
+        assert prepare(request, basis_of("office", stored)).warnings
     for request in (edit, node("fine"), PolicyRequest("office", acl("web", 80))):
         stored = prepared(request, stored)
     for name in "abc":
         stored = prepared(NodeRequest("office", name, None), stored)
     assert not errors_in(stored)
+
+
+@pytest.mark.parametrize(
+    ("interface", "removed", "missing"),
+    [
+        ({"acls": "spare"}, "  spare:", "ACL 'spare'"),
+        ({"qos": "voice"}, "qos:", "QoS class 'voice'"),
+        ({"network": "dmz"}, "  dmz:", "network 'dmz'"),
+        ({}, "  side:", "bridge 'side'"),
+    ],
+)
+def test_a_stored_node_with_a_dangling_reference_is_disconnected_and_the_rest_runs(
+    connect, interface, removed, missing
+):
+    lines = (
+        "name: office", "networks:", "  lan: {subnets: 10.1.0.0/24}", "  dmz: {subnets: 10.2.0.0/24}",
+        "qos: {voice: {max_rate: 15mbit}}", "acls:", "  spare: [{direction: in, action: allow}]",
+        "  web: [{direction: in, action: allow, from: {group: g}}]", "groups: {g: {members: ['filed:eth0']}}",
+        "nodes:", "  br: {kind: bridge}", "  side: {kind: bridge}", FILED.replace("/24}", "/24, acls: web}"),
+    )  # fmt: skip
+    body = {"kind": "namespace", "tenant": "office", "interfaces": {"eth0": {"network": "lan", **interface}}}
+    single = NodeDocument.model_validate({"node": body, "links": [{"ends": ["single:eth0", "side"]}]})
+    db = connect()
+    db.submit(file("\n".join(lines)))
+    db.submit(NodeRequest("office", "single", single))
+    db.submit(file("\n".join(line for line in lines if not line.startswith(removed)), is_checked=False))
+    both = Group(members=("filed:eth0", "single:eth0"))
+    db.submit(PolicyRequest("office", PolicyChange("groups", "g", both)))
+
+    stored = connect().read()["office"]
+    assert missing in stored.disconnected["single"] and "eth0" in stored.declared.nodes["single"].interfaces
+    assert list(stored.topology.endpoints()) == ["filed:eth0"]
+    assert compiled_with_ports(stored, Facts(host=stored.home)).flows
+
+    db.submit(file("\n".join(lines)))
+    stored = connect().read()["office"]
+    assert not stored.disconnected and "single:eth0" in stored.topology.endpoints()
 
 
 def test_a_file_can_refer_to_a_node_that_was_added_alone():
@@ -98,7 +139,8 @@ def test_a_file_can_refer_to_a_node_that_was_added_alone():
     document, _ = FileParser()(text, "office.yaml", lambda _: stored.topology)
     after = prepared(DocumentRequest(document), stored)
     assert after.topology.groups["servers"].members == ("single:eth0",)
-    assert errors_of(NodeRequest("office", "single", None), after)
+    (error,) = errors_of(NodeRequest("office", "single", None), after)
+    assert error.remedy == "remove this reference before you remove node 'single'"
     with pytest.raises(InvalidTopology, match=r"office.yaml:9: .*unknown endpoint"):
         FileParser()(text.replace(b"single", b"other"), "office.yaml", lambda _: stored.topology)
     document, _ = FileParser()(text.replace(b"eth0'", b"eth7'"), "office.yaml", lambda _: stored.topology)

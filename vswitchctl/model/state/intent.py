@@ -49,7 +49,8 @@ class Stored:
     These fields describe the topology:
 
     - `topology` is the effective topology. It includes migrations, and VMs that joined through libvirt.
-    - `document` is the topology without the VMs that joined through libvirt, or None if no VM has joined.
+    - `document` is the topology as it is declared, or None if no VM has joined and no node is disconnected.
+    - `disconnected` holds the reason for each node that refers to a missing object, and so has no interfaces.
     - `generation` is the revision number, which starts at 1 and increases with each change.
     - `sources` gives the 'file:line' for paths such as 'nodes/web1' and 'acls/web/3' (the third rule).
     - `home` is the host that runs the topology if the file lists no hosts. An empty value means any host.
@@ -88,6 +89,7 @@ class Stored:
     refused: Mapping[str, str] = field(default_factory=dict)
     document: Topology | None = None
     refused_claims: tuple[RefusedClaim, ...] = ()
+    disconnected: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def declared(self) -> Topology:

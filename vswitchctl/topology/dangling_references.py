@@ -1,0 +1,76 @@
+"""Disconnect the endpoints of a stored topology that refer to an object which does not exist.
+
+Before release 0.9.0, a file could delete an ACL, a QoS class, a network or a bridge while another client
+added a node that uses it. The rest of such a topology must still run. The node gets no interfaces, because
+connecting it without its ACL would leave it unprotected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import EndpointNode, Topology, split_end
+
+
+class DanglingReferences:
+    """Leaves broken endpoints out of the effective topology. Editing an ACL's rules keeps the cache."""
+
+    def __init__(self) -> None:
+        acl_names = Steady[frozenset[str]]()
+        self._find = Latest(
+            lambda topology: dict(_find_dangling(topology)),
+            lambda topology: (
+                *(topology.nodes, topology.links, topology.networks, topology.qos),
+                acl_names(frozenset(topology.acls)),
+            ),
+        )
+        self._disconnect = Latest(_disconnect)
+
+    def __call__(self, stored: Stored) -> Stored:
+        reasons = self._find(stored.topology)
+        return self._disconnect(stored, reasons) if reasons else stored
+
+
+def _find_dangling(topology: Topology) -> Iterator[tuple[str, str]]:
+    """Yield (node, description of the missing object) for each reference that leads nowhere."""
+    for name, node in topology.nodes.items():
+        for interface in node.interfaces.values() if isinstance(node, EndpointNode) else ():
+            if interface.network not in topology.networks:
+                yield name, f"network '{interface.network}'"
+            if interface.qos is not None and interface.qos not in topology.qos:
+                yield name, f"QoS class '{interface.qos}'"
+            for acl in interface.acls:
+                if acl not in topology.acls:
+                    yield name, f"ACL '{acl}'"
+    for link in topology.links:
+        for end, peer in link.ways:
+            if ":" not in peer and peer not in topology.nodes and ":" in end:
+                yield split_end(end)[0], f"bridge '{peer}'"
+
+
+def _disconnect(stored: Stored, missing: Mapping[str, str]) -> Stored:
+    topology = stored.topology
+
+    def stays(end: str) -> bool:
+        return split_end(end)[0] not in missing
+
+    nodes = {
+        name: node.model_copy(update={"interfaces": {}}) if name in missing else node
+        for name, node in topology.nodes.items()
+    }
+    links = tuple(link for link in topology.links if all(map(stays, link.ends)))
+    return replace(
+        stored,
+        topology=topology.model_copy(update={"nodes": nodes, "links": links}),
+        document=topology,
+        zones={end: zone for end, zone in stored.zones.items() if stays(end)},
+        meters={end: meter for end, meter in stored.meters.items() if stays(end)},
+        disconnected={
+            name: f"the node is not connected, because its {what} does not exist; add the missing object to "
+            "the topology file, or correct the node with 'vswitchctl node set'"
+            for name, what in missing.items()
+        },
+    )
