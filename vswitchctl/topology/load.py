@@ -46,7 +46,7 @@ def load_text(text: str, format: Format = "yaml", name: str = "topology") -> Doc
     """Load a topology from a string. `name` is used as the file name in messages and source locations."""
     if format == "graphml":
         return assemble(read_graphml(text, name))
-    if format == "yaml":
+    if format != "json":
         return load_yaml(text, name)
     source = read_json(text, name)
     if is_node_link(source.data):

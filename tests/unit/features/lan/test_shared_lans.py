@@ -6,13 +6,14 @@ import pytest
 
 from tests.support.samples.shared_lan import site
 from vswitchctl.errors import Conflict
+from vswitchctl.feature import load_hooks
 from vswitchctl.features.lan.plan import shared_lan_warnings
 from vswitchctl.intent.history import apply_patch, create_patch, document_of, form_of
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.planning.older_hosts import refuse_new_keys
-from vswitchctl.planning.refuse import refuse_in_cluster
 from vswitchctl.topology import (
     dump_graphml,
     dump_json,
@@ -155,6 +156,7 @@ def test_a_lan_beside_tunnels_and_nat_need_new_releases_on_their_hosts() -> None
     def hosts() -> dict[str, StoredHost]:
         return {name: StoredHost(name, version) for name, version in versions.items()}
 
+    refuse_in_cluster = load_hooks(PlanHooks)["lan"].refuse_in_cluster
     with pytest.raises(Conflict, match=r"too old on these hosts: hv2\. .* would create a loop"):
         refuse_in_cluster(joined, None, hosts)
     with pytest.raises(Conflict):
