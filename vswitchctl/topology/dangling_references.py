@@ -34,6 +34,16 @@ class DanglingReferences:
         return self._disconnect(stored, reasons) if reasons else stored
 
 
+def exported(stored: Stored) -> Topology:
+    """Return the effective topology with its disconnected nodes as declared, so that a copy loses nothing."""
+    topology, declared, names = stored.topology, stored.declared, stored.disconnected
+    if not names:
+        return topology
+    nodes = {**topology.nodes, **{name: declared.nodes[name] for name in names}}
+    links = (link for link in declared.links if any(split_end(end)[0] in names for end in link.ends))
+    return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
+
+
 def _find_dangling(topology: Topology) -> Iterator[tuple[str, str]]:
     """Yield (node, description of the missing object) for each reference that leads nowhere."""
     for name, node in topology.nodes.items():

@@ -18,6 +18,7 @@ from vswitchctl.model.topology import Group
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.requests import DocumentRequest, NodeRequest, PolicyRequest
+from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.validate import validate
 
@@ -124,7 +125,7 @@ def test_a_stored_node_with_a_dangling_reference_is_disconnected_and_the_rest_ru
     db.submit(PolicyRequest("office", PolicyChange("groups", "g", both)))
 
     stored = connect().read()["office"]
-    assert missing in stored.disconnected["single"] and "eth0" in stored.declared.nodes["single"].interfaces
+    assert missing in stored.disconnected["single"] and exported(stored) == stored.declared
     assert list(stored.topology.endpoints()) == ["filed:eth0"]
     assert compiled_with_ports(stored, Facts(host=stored.home)).flows
 

@@ -23,6 +23,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.planning.requests import NodeRequest
+from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("nodes", "/topologies/{topology}/nodes")
@@ -39,7 +40,7 @@ def node(
     assigned for `ip: auto`.
     """
     stored = inventory.stored(topology)
-    document = node_document(stored.topology, name)
+    document = node_document(exported(stored), name)
     if document is None:
         node_names = [
             node_name

@@ -17,6 +17,7 @@ from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, T
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.topology_file import TopologyFileView
+from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import FORMATS, load_text, load_yaml
 from vswitchctl.topology.notes import policy_notes
@@ -66,7 +67,7 @@ def read(text: TopologyText, host: HostDep) -> ReadTopology:
 )
 def text(topology: str, host: HostDep) -> Response:
     """Return a stored topology as a YAML file, without the comments of the original file."""
-    return Response(dump_yaml(host.inventory.document(topology)), media_type=TEXT_MEDIA_TYPE)
+    return Response(dump_yaml(exported(host.inventory.stored(topology))), media_type=TEXT_MEDIA_TYPE)
 
 
 @router.get("/{topology}:file", operation_id="get_topology_file")

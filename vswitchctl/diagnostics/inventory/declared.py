@@ -47,6 +47,7 @@ from vswitchctl.model.views.objects import (
 )
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.dangling_references import exported
 
 AnyView = TypeVar("AnyView")
 Placed = TypeVar("Placed", NodeView, InterfaceView)
@@ -98,7 +99,7 @@ class DeclaredService:
                 listed_entities = tuple(entity for entity in listed_entities if entity in local_entities)
             status = tuple(states.entity(stored, entity) for entity in listed_entities)
             details.append(
-                TopologyDetail(view=view, document=stored.topology, tags=dict(stored.tags), entities=status)
+                TopologyDetail(view=view, document=exported(stored), tags=dict(stored.tags), entities=status)
             )
         return tuple(details)
 
