@@ -7,9 +7,11 @@ target's reply in its result.
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import struct
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Final
 
 import h11
@@ -23,6 +25,13 @@ BODY_TIMEOUT: Final = scaled(0.2)
 MAX_REPLY_BYTES: Final = 16384
 MAX_INTERIM_RESPONSES: Final = 4
 """The maximum number of responses with a status of 1xx before the final response (RFC 9110 section 15.2)."""
+
+MAX_READS: Final = 100
+"""A header or a body may arrive in this many pieces, so that single bytes cannot keep the daemon busy."""
+
+_STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d ([1-9]\d\d)[ \r\n]")
+_END_OF_HEADER: Final = re.compile(rb"\n\r?\n")
+"""A recipient may accept a bare LF as the end of a line (RFC 9112 sections 2.2 and 4)."""
 
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """The SO_LINGER value that frees a connection at once, even if the target never closes it (socket(7))."""
@@ -50,30 +59,39 @@ async def probe_target(connection: socket.socket, address: str, port: int, check
     except ConnectionError:
         # Linux reports a reset only after the handshake, which is all that a TCP check requires.
         return "" if check == "tcp" else "the target closes the connection without an HTTP reply"
-    except h11.RemoteProtocolError:
+    if status is None:
         return "the target's reply is not valid HTTP, or its header is too long"
     await _discard_body(connection)
     return "" if 200 <= status < 400 else f"the target replies with HTTP status {status}"
 
 
-async def _request_status(connection: socket.socket, host: str, path: str) -> int:
-    """Send a GET request, and return the status of the final response."""
+async def _request_status(connection: socket.socket, host: str, path: str) -> int | None:
+    """Send a GET request, and return the status of the final response, or None if the reply is invalid.
+
+    The header fields are skipped. h11 0.16 needs quadratic time for some of them, and Python runs no other
+    thread while it matches a regular expression.
+    """
     loop, client = asyncio.get_running_loop(), h11.Connection(h11.CLIENT)
     headers = [("Host", host), ("User-Agent", "vswitchctl-health-check"), ("Connection", "close")]
     await loop.sock_sendall(connection, client.send(h11.Request(method="GET", target=path, headers=headers)))
-    remaining_bytes, interim_responses = MAX_REPLY_BYTES, 0
-    while not isinstance(event := client.next_event(), h11.Response):
-        if event is h11.NEED_DATA and remaining_bytes:
-            data = await loop.sock_recv(connection, remaining_bytes)
-            if not data:
-                raise ConnectionResetError
-            remaining_bytes -= len(data)
-            client.receive_data(data)
-        elif isinstance(event, h11.InformationalResponse) and interim_responses < MAX_INTERIM_RESPONSES:
-            interim_responses += 1
-        else:
-            raise h11.RemoteProtocolError("the reply is too long")
-    return event.status_code
+    reply, start, interim_responses = b"", 0, 0
+    for _ in range(MAX_READS):
+        data = await loop.sock_recv(connection, MAX_REPLY_BYTES - len(reply))
+        if not data:
+            raise ConnectionResetError
+        searched, reply = len(reply), reply + data
+        while end := _END_OF_HEADER.search(reply, max(start, searched - 2)):
+            line = _STATUS_LINE.match(reply, start)
+            if line is None or (status := int(line[1])) == HTTPStatus.SWITCHING_PROTOCOLS:
+                return None
+            if status >= HTTPStatus.OK:
+                return status
+            start, interim_responses = end.end(), interim_responses + 1
+            if interim_responses > MAX_INTERIM_RESPONSES:
+                return None
+        if len(reply) == MAX_REPLY_BYTES or not b"HTTP/".startswith(reply[start : start + 5]):
+            break
+    return None
 
 
 async def _discard_body(connection: socket.socket) -> None:
@@ -81,5 +99,7 @@ async def _discard_body(connection: socket.socket) -> None:
     loop, remaining_bytes = asyncio.get_running_loop(), MAX_REPLY_BYTES
     with suppress(TimeoutError, ConnectionError):
         async with asyncio.timeout(BODY_TIMEOUT):
-            while remaining_bytes and (data := await loop.sock_recv(connection, remaining_bytes)):
+            for _ in range(MAX_READS):
+                if not remaining_bytes or not (data := await loop.sock_recv(connection, remaining_bytes)):
+                    break
                 remaining_bytes -= len(data)

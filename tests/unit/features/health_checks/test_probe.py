@@ -33,7 +33,10 @@ REPLIES = {
     "nothing": ([], "the target closes the connection without an HTTP reply"),
     "other protocol": ([b"\x15\x03\x03\x00\x02\x02\x28"], INVALID),
     "upgrade": ([b"HTTP/1.1 101 Switching Protocols\r\n\r\n"], INVALID),
-    "huge length": ([OK, b"Content-Length: " + b"9" * 5000 + b"\r\n\r\n"], INVALID),
+    "huge length": ([OK, b"Content-Length: " + b"9" * 5000 + b"\r\n\r\n"], ""),
+    "field that is slow to parse": ([OK, b"A:" + b" " * 16000 + b"\0\r\n\r\n"], ""),
+    "bare line feeds": ([b"HTTP/1.1 200\nA: b\n\n"], ""),
+    "no status": ([b"HTTP/1.1 OK\r\n\r\n"], INVALID),
     "endless line": (repeat(b"x" * 1000), INVALID),
     "endless header": (chain([OK], repeat(b"A: b\r\n" * 100)), INVALID),
     "endless interim responses": (repeat(CONTINUE), INVALID),
@@ -64,6 +67,13 @@ def test_each_reply_gets_a_verdict_before_the_timeout(name: str, monkeypatch: py
     monkeypatch.setattr(probe, "PROBE_TIMEOUT", 30)
     chunks, failure = REPLIES[name]
     assert asyncio.run(probe_server(chunks)) == failure
+
+
+@pytest.mark.parametrize(("field", "failure"), [(b"", ""), (b"A: " + b"b" * 3000 + b"\r\n", INVALID)])
+def test_a_reply_may_arrive_in_a_limited_number_of_pieces(field, failure, monkeypatch) -> None:
+    monkeypatch.setattr(probe, "PROBE_TIMEOUT", 30)
+    pieces = (bytes([byte]) for byte in CONTINUE + OK + field + b"\r\n")
+    assert asyncio.run(probe_server(pieces, pause=0.001)) == failure
 
 
 def test_a_slow_reply_cannot_extend_the_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
