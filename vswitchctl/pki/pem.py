@@ -21,6 +21,12 @@ PEM: Final = serialization.Encoding.PEM
 NO_EXPIRY: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """RFC 5280 section 4.1.2.5 defines this date for a certificate that does not expire."""
 
+_DAMAGED = (
+    *(ValueError, TypeError, KeyError, UnsupportedAlgorithm),
+    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+)
+"""The errors of a damaged certificate. The library parses most fields only when they are first read."""
+
 _NOT_A_CA: Final = x509.BasicConstraints(ca=False, path_length=None)
 
 
@@ -73,12 +79,16 @@ def create_identity(key: str, host: str) -> str:
 def check_identity(identity: str, host: str) -> None:
     """Raise UserError unless `identity` is one certificate that names the host and is not a CA."""
     certificate = load(identity)
-    if (
-        normalize(identity) != identity
-        or certificate.subject != _identity_name(host)
-        or [extension.value for extension in certificate.extensions] != [_NOT_A_CA]
-        or not is_issued_by(identity, identity)
-    ):
+    try:
+        is_valid = (
+            normalize(identity) == identity
+            and certificate.subject == _identity_name(host)
+            and [extension.value for extension in certificate.extensions] == [_NOT_A_CA]
+            and is_issued_by(identity, identity)
+        )
+    except _DAMAGED:
+        is_valid = False
+    if not is_valid:
         raise UserError(f"host '{host}' sent an invalid identity certificate")
 
 
@@ -86,7 +96,7 @@ def load(certificate: str) -> x509.Certificate:
     """Parse the first certificate in a text. Raises UserError."""
     try:
         return x509.load_pem_x509_certificate(certificate.encode())
-    except ValueError as error:
+    except _DAMAGED as error:
         raise UserError(f"a certificate is invalid: {error}") from error
 
 
@@ -106,7 +116,7 @@ def days_left(certificate: str) -> int:
 def is_issued_by(certificate: str, ca: str) -> bool:
     try:
         load(certificate).verify_directly_issued_by(load(ca))
-    except (UserError, ValueError, TypeError, InvalidSignature):
+    except (UserError, InvalidSignature, *_DAMAGED):
         return False
     return True
 

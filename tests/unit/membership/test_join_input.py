@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from pathlib import Path
 
 import pytest
@@ -35,6 +36,16 @@ def test_an_identity_is_one_certificate_for_the_invited_name() -> None:
     for invalid in (pem.create_identity(key, "hv1"), ca, identity + ca, "text"):
         with pytest.raises(UserError):
             pem.check_identity(invalid, "hv2")
+
+
+@pytest.mark.filterwarnings("ignore")  # The library warns of some invalid values.
+def test_an_identity_with_any_damaged_byte_is_refused() -> None:
+    data = ssl.PEM_cert_to_DER_cert(pem.create_identity(pem.create_key(), "hv2"))
+    for index in range(len(data) - 100):  # The last bytes hold the signature.
+        for bits in (0x01, 0x02, 0x0F, 0x80):
+            damaged = data[:index] + bytes([data[index] ^ bits]) + data[index + 1 :]
+            with pytest.raises(UserError):
+                pem.check_identity(ssl.DER_cert_to_PEM_cert(damaged), "hv2")
 
 
 def test_saving_settings_keeps_the_other_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
