@@ -109,7 +109,9 @@ def invite(
         print_json({"host": name, "token": token, "eligible": eligible, "expires": expiry})
         return
     print_text(token)
-    note_line(f"run 'vswitchctl cluster join TOKEN' on host {name} before {expiry:%Y-%m-%d %H:%M} UTC")
+    note_line(
+        f"paste the token into 'vswitchctl cluster join -' on host {name} before {expiry:%Y-%m-%d %H:%M} UTC"
+    )
     if not eligible:
         note_line(f"host {name} will never become a member, because you did not give --eligible")
 

@@ -70,7 +70,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "cluster": {
         "cluster init": "Create a cluster on the first host.",
         "cluster invite hv2 --eligible": "Print a token for hv2.",
-        "cluster join TOKEN": "Join the cluster on hv2.",
+        "cluster join -": "Join the cluster on hv2, and read the token from standard input.",
     },
     "lab": {
         "lab up site.yaml": "Start a lab.",
