@@ -216,6 +216,12 @@ class Peers:
             ) from error
         except httpx.TransportError as error:
             raise _unreachable_error(host, address, error) from error
+        except (httpx.InvalidURL, UnicodeError, OverflowError) as error:
+            # The host itself has written its address, so the text can be anything.
+            raise Unreachable(
+                f"host '{host}' has registered the invalid address {address[:100]!r}",
+                "correct VSWITCHCTL_PEER_LISTEN for the daemon of that host",
+            ) from error
 
     def close(self) -> None:
         """Cancel the requests that have not started, and let the running requests finish."""

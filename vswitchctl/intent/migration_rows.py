@@ -51,6 +51,8 @@ class MigrationRows(NamedTuple):
                 record = MigrationView.model_validate_json(text)
             except ValidationError:
                 continue
+            if record.began.tzinfo is None:  # No daemon writes such a time, and it cannot be sorted.
+                continue
             # Prefer the row's `id` and `host` columns to the values in the JSON text.
             # A host cannot forge the `host` column, because it may write only rows with its own name.
             yield record.model_copy(update={"id": migration_id, "to_host": host})

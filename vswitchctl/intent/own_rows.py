@@ -7,11 +7,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from functools import cache
 from typing import Any, NamedTuple
 
 from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
+from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import Arrival, Move
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 
 
@@ -62,9 +65,14 @@ def _decode_move(row: Any) -> Move:
     return Move(*(getattr(row, column) for column in Move._fields))
 
 
-def read_failed_tunnels(tables: Any) -> Mapping[str, FailedLinks]:
-    """Return the pairs of bridges whose tunnel either side has reported as failed, by topology name."""
+def read_failed_tunnels(tables: Any, topologies: Mapping[str, Topology]) -> Mapping[str, FailedLinks]:
+    """Return the pairs of bridges whose tunnel either side has reported as failed, by topology name.
+
+    A report counts only if its host manages one end, or any host could make itself the relay of two others.
+    """
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
+    daemons_of = cache(lambda name: daemons(topologies[name]) if name in topologies else {})
     for row in tables[FAILED_TUNNEL].rows.values():
-        by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
+        if row.host in map(daemons_of(row.topology).get, (row.a, row.b)):
+            by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
     return {topology: frozenset(pairs) for topology, pairs in by_topology.items()}

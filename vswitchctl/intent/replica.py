@@ -114,10 +114,12 @@ class Replica:
         entries = self._refresh_entries()
         if self._intent is None:
             handovers = self._same_moves(moves(self._idl.tables, self.handed))
-            failed_tunnels = self._same_failed(read_failed_tunnels(self._idl.tables))
+            versions = tuple(self._with_members(entries.values()))
+            topologies = {name: joined.topology for name, _, joined in versions}
+            failed_tunnels = self._same_failed(read_failed_tunnels(self._idl.tables, topologies))
             decoded = {
                 name: entry.current(joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED))
-                for name, entry, joined in self._with_members(entries.values())
+                for name, entry, joined in versions
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
         return self._intent
