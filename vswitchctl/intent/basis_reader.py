@@ -8,7 +8,7 @@ from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.freed_numbers import Freed, read_freed
 from vswitchctl.intent.own_rows import read_members
-from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.tables import CLAIMS, CONFIRMATION, HOST, MEMBER
@@ -16,7 +16,6 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
-from vswitchctl.model.topology import Topology
 
 
 class BasisReader:
@@ -53,7 +52,7 @@ class BasisReader:
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
         unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}
         return Basis(
-            stored or self._same_absent(Stored(Topology(name=name), 0, {})),
+            stored or self._same_absent(absent(name)),
             self._claims(others),
             self._same_freed(read_freed(tables)),
             self._members,

@@ -13,6 +13,7 @@ from vswitchctl.intent.freed_numbers import Freed, Owners
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.change_set import ChangeSet
 
 
@@ -35,6 +36,11 @@ class Basis:
     """The host that has received the request. It becomes the home of a new topology."""
     is_unconfirmed: bool = False
     """True if the stored generation awaits confirmation."""
+
+
+def absent(name: str) -> Stored:
+    """Return the stand-in for a topology that does not exist. A name from a URL may be invalid."""
+    return Stored(Topology(name="absent").model_copy(update={"name": name}), 0, {})
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Topology
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.requests import ChangeRequest
 
@@ -15,7 +14,7 @@ from vswitchctl.planning.requests import ChangeRequest
 def basis_of(name: str, stored: Stored | None, **more) -> Basis:
     """Return what the database would give for a topology. `stored` may include joined NICs."""
     if stored is None:
-        return Basis(Stored(Topology(name=name), 0, {}), **more)
+        return Basis(absent(name), **more)
     declared = replace(stored, topology=stored.declared, document=None, members=())
     return Basis(declared, members={name: stored.members}, **more)
 

@@ -9,7 +9,7 @@ from tests.support.database.intent_server import unclustered_server
 from tests.support.samples.prepared import basis_of, errors_of, prepared
 from tests.support.simulation.compiled import compiled_with_ports
 from vswitchctl.api.topology_parsing import FileParser
-from vswitchctl.errors import InvalidTopology
+from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.features.acl import flow_budget
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
@@ -132,6 +132,11 @@ def test_a_stored_node_with_a_dangling_reference_is_disconnected_and_the_rest_ru
     db.submit(file("\n".join(lines)))
     stored = connect().read()["office"]
     assert not stored.disconnected and "single:eth0" in stored.topology.endpoints()
+
+
+def test_a_malformed_name_of_a_topology_is_unknown(connect):
+    with pytest.raises(NotFound, match="no such name"):
+        connect().submit(NodeRequest("no such name", "a", None))
 
 
 def test_a_file_can_refer_to_a_node_that_was_added_alone():
