@@ -48,6 +48,10 @@ def test_a_traceback_is_one_text() -> None:
 
 
 OF_NOTHING = {
+    "cannot read the file %s, so the daemon assumes that no interface or network has passed to another "
+    "tenant while it was stopped: %s",
+    "cannot write the file %s, so a restart of the daemon may flush the connections of the wrong "
+    "interfaces: %s",
     "the background task '%s' failed with an internal error and will be retried",
     "libvirt refused a change to a libvirt network: %s",
     "libvirt network '%s' was not deleted, because these VMs still use the network: %s",

@@ -42,10 +42,14 @@ TABLE = {
     "DELETE /topologies/{name}": Ask("/topologies/none", O, 404),
     "GET /topologies/{name}/acls": Ask("/topologies/shared/acls", V, tenant=200),
     "GET /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/red-acl", V, tenant=200),
-    "PUT /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/new", O, 202, body=[]),
+    "PUT /topologies/{topology}/acls/{name}": Ask(
+        "/topologies/shared/acls/new", O, 202, body=[{"direction": "in", "action": "deny"}]
+    ),
     "DELETE /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/none", O, 404),
     "GET /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/red-clients", V, tenant=200),
-    "PUT /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/new", O, 202, body={}),
+    "PUT /topologies/{topology}/groups/{name}": Ask(
+        "/topologies/shared/groups/new", O, 202, body={"addresses": ["192.0.2.0/24"]}
+    ),
     "DELETE /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/none", O, 404),
     "GET /topologies/{topology}/nodes/{name}": Ask("/topologies/shared/nodes/red1", V, tenant=200),
     "PUT /topologies/{topology}/nodes/{name}": Ask("/topologies/shared/nodes/new", O, 202, body=NODE),

@@ -6,6 +6,7 @@ Behind the API is a service in memory with something of everything; tests/system
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import deepcopy
 from typing import Any
 
 import pytest
@@ -35,7 +36,7 @@ KNOWN = {
     "history": [1, 2],
     "acls": ["web", "spare"],
     "acl-audits": ["web1"],
-    "groups": ["clients"],
+    "groups": ["clients", "unused"],
     "networks": ["red-web"],
     "nodes": ["web1", "web2"],
     "qos": ["gold"],
@@ -104,7 +105,10 @@ def restore(asker: Asker) -> None:
     """What the case before has changed or removed."""
     url = f"http://api/api/v1/topologies/{NAME}"
     query = {"wait": 30, "confirm": 600}
-    assert asker.http.put(url, params=query, json=EXAMPLES["TopologyDocument"]).status_code == 200
+    document = deepcopy(EXAMPLES["TopologyDocument"])
+    document["topology"]["groups"]["unused"] = {"addresses": ["192.0.2.0/24"]}
+    document["topology"]["acls"]["spare"] = [{"direction": "in", "action": "deny"}]
+    assert asker.http.put(url, params=query, json=document).status_code == 200
 
 
 @pytest.mark.full  # It is too slow for the other tiers.

@@ -54,7 +54,8 @@ def test_a_record_is_kept_until_enforcement_is_confirmed(
     files.store(MARK, RECORD)
     service = AuditService(store, store, SimpleNamespace(snapshot=Snapshot), None, None, tmp_path)
     service.recorder.read("other", "db:eth0")  # Every reading deletes the records of ended audits.
-    assert files.load() == ({MARK: RECORD} if is_kept else {})
+    with_holder = RECORD.model_copy(update={"holder": "tiers/net2/"})  # An old record gains its holder.
+    assert files.load() == ({MARK: with_holder} if is_kept else {})
 
 
 @pytest.mark.parametrize(
