@@ -127,13 +127,16 @@ def find_moved_addresses(
     """Yield the IP addresses whose MAC address or bridge has changed.
 
     Neighbours or external switches have stale entries for these addresses. A gateway's MAC address depends on
-    the name of its network, so a gateway has also moved if its network was renamed.
+    the name of its network, so a gateway has also moved if its network was renamed. `before` may begin with
+    addresses that were released earlier, oldest first.
     """
-    gone_gateways = {
-        address[1:]: holder for address, holder in before.items() if not holder.end and address not in now
-    }
+    gateways = (address for address, holder in before.items() if not holder.end)
+    order = {address: index for index, address in enumerate(gateways)}
+    last_gone = {address[1:]: address for address in order if address not in now}
     for address, holder in now.items():
-        former = before.get(address) or (holder if holder.end else gone_gateways.get(address[1:], holder))
+        gone = None if holder.end else last_gone.get(address[1:])
+        is_renamed = gone is not None and order[gone] > order.get(address, -1)
+        former = before.get(gone if gone and is_renamed else address, holder)
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
             yield address
 

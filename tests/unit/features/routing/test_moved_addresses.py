@@ -54,6 +54,9 @@ def test_the_gateway_of_a_renamed_network_has_moved() -> None:
 
     assert changes(routed("old"), routed("lan")) == [FIVE]
     assert not changes(routed("old"), routed("old", "lan"))
+    old, lan = holders(routed("old")), holders(routed("lan"))
+    assert list(find_moved_addresses(lan | old, lan)) == [FIVE], "the first name returns"
+    assert not list(find_moved_addresses(old | lan, lan)), "the move is announced only once"
 
 
 def test_new_addresses_and_those_that_stay_are_not_announced() -> None:
