@@ -93,7 +93,8 @@ def test_a_server_that_dies_is_started_again(applied: Stack, daemon: str) -> Non
 def test_down_ends_what_would_start_servers_again(applied: Stack) -> None:
     pid = crash(applied, "ovs-vswitchd")
     applied.cli("down")
-    assert not [path.name for path in applied.run_dir.iterdir()], "neither pidfiles nor sockets"
+    # The holders of numbers must stay, because the kernel's conntrack entries outlive the switch.
+    assert [path.name for path in applied.run_dir.iterdir()] == ["holders"], "neither pidfiles nor sockets"
     assert not [command for command in machine()["processes"] if str(applied.run_dir) in command]
     applied.cli("up")
     assert server_pid(applied, "ovs-vswitchd") not in (None, pid)
