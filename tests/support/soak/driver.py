@@ -48,6 +48,8 @@ def run_soak(directory: Path, journal: Journal, steps: int, kinds: Selection) ->
             _Driver(site, steps, kinds).run()
         except BaseException as error:  # A timeout of pytest is not an Exception.
             error.add_note(journal.failure_note())
+            for document in site.documents.values():
+                error.add_note(render(document)[0])
             raise
 
 

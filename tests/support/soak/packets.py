@@ -57,7 +57,25 @@ def check_packets(site: Site, endpoints: Sequence[Endpoint]) -> None:
             site.journal.note(f"  {len(problems)} probes are wrong, such as {problems[0]}")
         return problems
 
-    until_no_problems(repeat_wrong_probes, "the packets agree with the documents", SETTLING_TIMEOUT)
+    try:
+        until_no_problems(repeat_wrong_probes, "the packets agree with the documents", SETTLING_TIMEOUT)
+    except AssertionError as error:
+        error.add_note(_explain(site, probes[0]))
+        raise
+
+
+def _explain(site: Site, probe: Probe) -> str:
+    """Return what the source's host says about a wrong probe."""
+    if probe.source is None:
+        return ""
+    host, node = probe.source.host, probe.source.node
+    protocol = () if probe.port == PING else ("--tcp", str(probe.port))
+    commands = (
+        ("vswitchctl", "trace", node, probe.address, *protocol),
+        ("vswitchctl", "conns", node),
+        ("ip", "-n", node, "neighbour"),
+    )
+    return "\n".join(f"{host}$ {' '.join(argv)}\n{site.lab.output(host, *argv)}" for argv in commands)
 
 
 def _add_vms_as_neighbours(site: Site, probes: Sequence[Probe]) -> None:
