@@ -36,16 +36,18 @@ def _acl_write(site: Site, action: str) -> Write:
 
 @scenario()
 def write_to_hanging_member(site):
-    """Send writes to a member whose server hangs. They equal its copy, which the others have left behind."""
+    """Send a write to a member whose server hangs. It equals its copy, which the others have left behind."""
     hanging, other = site.rng.sample(site.unharmed(MEMBERS), 2)
-    closing = _acl_write(site, "deny")
-    site.insist(closing, hanging)
-    outdated_file = Write(MAIN, "file", value=site.newest(MAIN)[1], note="unchanged")
-    site.insist(outdated_file, hanging)  # Afterwards, the file does not even change a line number.
+    write = _acl_write(site, "deny")
+    site.insist(write, hanging)
+    if site.rng.random() < 0.5:
+        write = Write(MAIN, "file", value=site.newest(MAIN)[1], note="unchanged")
+        site.insist(write, hanging)  # Afterwards, the file does not even change a line number.
     await_convergence(site)  # An unfinished status report would hold up all writes of the daemon.
     site.break_host(hanging, "stop", "db")
     site.insist(_acl_write(site, "allow"), other)
-    wait([site.start(partial(site.write, write, hanging)) for write in (closing, outdated_file)], PATIENCE)
+    # Send only one write, because a write that reaches the hanging server holds up the next one.
+    wait([site.start(partial(site.write, write, hanging))], PATIENCE)
 
 
 @scenario()
