@@ -111,7 +111,7 @@ class ConnectionSender:
         )
 
     def _holds_zone(self, stored: Stored, user: str, identity: str) -> bool:
-        """Check whether the entries in a user's zone on this host are those of the expected holder."""
+        """Check whether the expected holder owns the connections in an interface's or router's zone."""
         if user not in stored.zones:
             return False
         holder, installed = holder_of(stored.topology, zone_entity(user)), self._loop.snapshot().holders

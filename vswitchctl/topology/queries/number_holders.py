@@ -77,14 +77,14 @@ class HostZones:
 
     @property
     def zones(self) -> set[int]:
-        """Return all zones that the host may use, including those of endpoints that can migrate to it."""
+        """Return the zones that the host uses now, or would use after an endpoint migrates here."""
         return self.present.keys() | self._absent.keys()
 
     def claims(self, zone: int) -> tuple[Holder, ...]:
         return self.present.get(zone, ()) + self._absent.get(zone, ())
 
     def entitled(self, zone: int) -> tuple[Holder, ...]:
-        """Return the claims that may get a zone. An endpoint on the host displaces one that is elsewhere."""
+        """Return the claims that may get a zone. Local endpoints take precedence over remote endpoints."""
         return self.present.get(zone) or self._absent.get(zone, ())
 
     def holder(self, zone: int, installed: InstalledHolders | None = None) -> Holder | None:
