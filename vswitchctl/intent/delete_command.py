@@ -10,7 +10,7 @@ from vswitchctl.intent.confirmations import (
     require_unconfirmed,
     unconfirmed_at,
 )
-from vswitchctl.intent.freed_numbers import freed_operations, travelling_numbers
+from vswitchctl.intent.freed_numbers import freed_operations, reporting_hosts, travelling_numbers
 from vswitchctl.intent.history import (
     MAX_DESTROYED_HISTORIES,
     Form,
@@ -82,7 +82,7 @@ class DeleteTopologyCommand(UserWrite):
             {"op": "delete", "table": MOVE, "where": [of_topology, ["host", "==", CLUSTER]]},
             {"op": "delete", "table": MEMBER, "where": [of_topology, ["host", "==", CLUSTER]]},
         ]
-        hosts = {row.host for row in tables[APPLIED].rows.values() if row.topology == name} - {self._host}
+        hosts = reporting_hosts(tables, name) - {self._host}
         if stored is not None:
             freed = travelling_numbers(stored)
             operations += freed_operations(tables, stored, freed, next_generation(generation, past))

@@ -78,9 +78,10 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
         for row, lagging in _with_lagging_hosts(tables)
         if not lagging
     ]
-    if owners and (hosts := _hosts_with_a_part(tables, before)):
+    name = before.topology.name
+    if owners and (hosts := _registered(tables) & (before.hosts | reporting_hosts(tables, name))):
         row = {
-            "topology": before.topology.name,
+            "topology": name,
             "generation": generation,
             "hosts": ["set", sorted(hosts)],
             "owners": ["map", [[f"{kind}:{value}", owner] for (kind, value), owner in owners.items()]],
@@ -89,10 +90,9 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
     return operations
 
 
-def _hosts_with_a_part(tables: Any, stored: Stored) -> set[str]:
-    """Return the hosts of a topology, and the former hosts that have not removed their part yet."""
-    reporting = (row.host for row in tables[APPLIED].rows.values() if row.topology == stored.topology.name)
-    return _registered(tables).intersection((*stored.hosts, *reporting))
+def reporting_hosts(tables: Any, topology: str) -> set[str]:
+    """Return the hosts that report on a topology. A former host does so until it has removed its part."""
+    return {row.host for row in tables[APPLIED].rows.values() if row.topology == topology}
 
 
 def _decode(key: str) -> Number:

@@ -104,9 +104,8 @@ def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
         try:
             topology = with_chosen_addresses(topology, before, addresses(basis.members.get(before.name, ())))
         except NoAddressLeft as error:
-            if (
-                merged.node
-            ):  # The node is correct, so the full range is a conflict rather than an error in it.
+            # A single node is correct by itself, so a full range is a conflict rather than an error.
+            if merged.node:
                 raise
             raise InvalidTopology((locate(no_address_issue(error), merged),)) from error
     return reuse_unchanged_objects(topology, before)

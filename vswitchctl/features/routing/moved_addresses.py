@@ -135,8 +135,8 @@ def find_moved_addresses(
     last_gone = {address[1:]: address for address in order if address not in now}
     for address, holder in now.items():
         gone = None if holder.end else last_gone.get(address[1:])
-        is_renamed = gone is not None and order[gone] > order.get(address, -1)
-        former = before.get(gone if gone and is_renamed else address, holder)
+        predecessor = gone if gone and order[gone] > order.get(address, -1) else address
+        former = before.get(predecessor, holder)
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
             yield address
 
