@@ -22,11 +22,11 @@ from openflow_apps.acl.rules import (
     RuleTables,
     flows_of_rule,
 )
-from openflow_apps.acl.unfiltered import exempt_matches
+from openflow_apps.acl.unfiltered import UNFILTERED, exempt_matches, unicast_dhcp_flows
 from openflow_apps.conntrack import recovered_connections
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
-from vswitchctl.model.switch import AclRule
+from vswitchctl.model.switch import AclRule, LocalLink
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import ct, load
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
@@ -57,12 +57,12 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-FLOOD_TO_SENDER, UNFILTERED, UNTRACKED_ICMP, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
+FLOOD_TO_SENDER, UNTRACKED_ICMP, TRACKED, UNTRACKABLE, DEFAULT = 130, 110, 100, 90, 0
 """The flow priorities in tables ct_from and ct_to, which send packets to conntrack.
 
 From highest to lowest, the flows match:
 - flooded frames that would return to their sender,
-- packets that are exempt from ACLs,
+- packets that are exempt from ACLs, at the priorities in `unfiltered.py`,
 - ICMP messages that belong to no connection,
 - IP packets of an interface with ACLs,
 - non-IP frames of an interface with ACLs,
@@ -70,7 +70,7 @@ From highest to lowest, the flows match:
 """
 
 REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
-REVOKED, REFUSED_WITH_REPLY, REFUSED, WITH_HELPER, ALLOWED = 100, 95, 90, 81, 80
+REVOKED, REFUSED_WITH_REPLY, REFUSED, RELATED, WITH_HELPER, ALLOWED = 100, 95, 90, 84, 81, 80
 """The priorities of the flows that enforce ACL decisions (tables commit_from and commit_to).
 
 `_WITH_REPLY` means that the sender of a dropped packet gets a TCP reset or an ICMP error.
@@ -202,6 +202,9 @@ class Direction:
             new_connection: Match = {**family, f.CT_STATE: _match_flags(NEW)}
             begin = [ct(ZONE, commit=True, execute=initial_marks), *record_commit]
             yield Template(self.commit, ALLOWED, new_connection, begin, goto=NEXT)
+            # A data connection keeps the marks of its control connection, which say who opened that one.
+            data_connection: Match = {**family, f.CT_STATE: _match_flags(NEW, REL)}
+            yield Template(self.commit, RELATED, data_connection, [ct(ZONE, commit=True)], goto=NEXT)
             for protocol, (port, server) in HELPERS.items():
                 commit_with_helper = [ct(ZONE, commit=True, execute=initial_marks, helper=server)]
                 match: Match = {**new_connection, f.IP_PROTO: protocol, port: server}
@@ -247,6 +250,10 @@ class Direction:
             *(self._rejecting if rejecting else ()),
         ):
             yield template(mark)
+
+    def unicast_dhcp(self, link: LocalLink) -> Iterator[Flow]:
+        """Yield the flows that exempt the unicast DHCP messages of a network."""
+        return unicast_dhcp_flows(link, self.ct, self.side.peer, self.inbound)
 
     def states(self, mark: int) -> Iterator[Flow]:
         """Yield the ACL flows that match on the conntrack state, and the default deny flow."""

@@ -11,15 +11,24 @@ from functools import lru_cache
 from itertools import product
 from typing import NamedTuple, cast
 
+from openflow_apps.acl.unfiltered import LINK_LOCAL
 from vswitchctl.model.flow import Entry
-from vswitchctl.model.switch import AclRule
+from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, AclRule
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, conjunction, load
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, MatchValue, Template, Var
 from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.punt import Opcode, tenant_punt
-from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, STATELESS_DENIED, Bits
+from vswitchctl.pipeline.registers import (
+    ACL_SET,
+    DENIED,
+    NETWORK,
+    PUNT_RULE,
+    REJECTED,
+    STATELESS_DENIED,
+    Bits,
+)
 from vswitchctl.pipeline.tables import Table
 
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
@@ -244,12 +253,18 @@ def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_
         return [_Terms({})]
     addresses_by_mask = defaultdict[tuple[int, int], list[int]](list)
     for term in rule.peers:
-        if term.family in (0, family):
+        if term.version in (0, family):
             addresses_by_mask[term.family, term.mask].append(term.value)
-    return [
-        _Terms({fields[version]: (0, mask)}, fields[version], values)
-        for (version, mask), values in addresses_by_mask.items()
-    ]
+    link_local: Match = {fields[6]: LINK_LOCAL}
+    groups = []
+    for (kind, mask), values in addresses_by_mask.items():
+        if kind == LINK_LOCAL_OF_NETWORK:
+            groups += [_Terms({**link_local, NETWORK: tag}) for tag in values]
+        elif kind == LINK_LOCAL_OF_MAC:
+            groups.append(_Terms({**link_local, fields[0]: (0, mask)}, fields[0], values))
+        else:
+            groups.append(_Terms({fields[kind]: (0, mask)}, fields[kind], values))
+    return groups
 
 
 def _group_ports(rule: AclRule) -> list[_Terms]:

@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import product
 
-from openflow_apps.acl.directions import FROM, TO, UNFILTERED
+from openflow_apps.acl.directions import FROM, TO
+from openflow_apps.acl.unfiltered import UNFILTERED
 from openflow_apps.conntrack import recovered_connections
 from openflow_apps.conntrack.transferred_connections import confirm_connection, confirming
 from openflow_apps.icmp_arp_tcp_replies import reject
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import SERVICE, PortAcl, Switch, SwitchPort
+from vswitchctl.model.switch import SERVICE, LocalLink, PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import TemplateSet, flow
@@ -59,6 +60,11 @@ def _service_exemption_flows(owner: Owner) -> Iterator[Flow]:
         yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=NEXT, cookie=cookie(owner))
 
 
+def _local_link_flows(link: LocalLink) -> Iterator[Flow]:
+    for direction in (FROM, TO):
+        yield from direction.unicast_dhcp(link)
+
+
 _PORT_TEMPLATES = {
     (covers_in, covers_out): TemplateSet(*FROM.of_port[covers_out], *TO.of_port[covers_in])
     for covers_in, covers_out in product((False, True), (False, True))
@@ -84,7 +90,7 @@ class Conntrack:
 
     name: str = "conntrack"
     tables: tuple[Table, ...] = (CT_FROM, ACL_SET_FROM, COMMIT_FROM, CT_TO, ACL_SET_TO, COMMIT_TO)
-    reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services")
+    reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services", "local_links")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.REJECT_SENDER: reject_outbound,
@@ -109,6 +115,8 @@ class Conntrack:
             yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _shared_flows)
         if switch.services and with_acls:
             yield Part("services", (switch.owner,), _service_exemption_flows)
+        for link in switch.local_links:
+            yield Part(("local link", link.tag), (link,), _local_link_flows)
         yield Parts(with_acls, _port_part)
         for port in switch.carried:
             yield Part(("carried", port.zone), (port,), confirming)

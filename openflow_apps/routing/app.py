@@ -20,6 +20,7 @@ from openflow_apps.routing.neighbours import neighbour_parts
 from openflow_apps.routing.next_hop import address_words, learn_and_reply_template, learning_flows
 from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
+from vswitchctl.model.document.acl import ND_TYPES
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, NextHopProbe, RoutedNetwork, Switch, SwitchRouter
@@ -70,7 +71,16 @@ KNOWN_ADDRESS, TO_GATEWAY_MAC, DEFAULT = 100, 90, 0
 A match on a known IP address overrides a match on only the gateway's MAC address.
 """
 
-ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, EXPIRED, PREFIX, UNROUTABLE = 400, 390, 380, 379, 370, 100, 50
+ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, LINK_ONLY, EXPIRED, PREFIX, UNROUTABLE = (
+    400,
+    390,
+    380,
+    379,
+    378,
+    370,
+    100,
+    50,
+)
 """The flow priorities in table route.
 
 A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
@@ -204,7 +214,10 @@ _OWN = {
 
 
 def _invalid_packet_templates() -> Iterator[Template]:
-    """Yield the flow templates that drop packets with a martian address or a TTL of 0."""
+    """Yield the flow templates that drop packets with a martian address or a TTL of 0.
+
+    Neighbour discovery is dropped too. It has no meaning beyond its link, and no ACL has checked it.
+    """
     for text in MARTIANS:
         net = ip_network(text)
         prefix = int(net.network_address), int(net.netmask)
@@ -213,6 +226,9 @@ def _invalid_packet_templates() -> Iterator[Template]:
         yield Template(ROUTE, FROM_MARTIAN, {**family, _SRC[net.version]: prefix})
     for ip in _IP.values():
         yield Template(ROUTE, EXPIRED, {f.ETH_TYPE: ip, f.IP_TTL: 0})
+    for icmp_type in ND_TYPES:
+        icmp: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_TYPE: icmp_type}
+        yield Template(ROUTE, LINK_ONLY, icmp)
 
 
 _DROP_INVALID = tuple(_invalid_packet_templates())

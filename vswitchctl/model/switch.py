@@ -116,11 +116,37 @@ class PortSecurity(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AddressTerm:
-    """A masked address that an ACL rule matches. `family` is 4 or 6 for IP, and 0 for a MAC address."""
+    """A masked address that an ACL rule matches. `family` is 4 or 6 for IP, and 0 for a MAC address.
+
+    Two more families match a peer only while it uses a link-local IPv6 address. The value is then a MAC
+    address for `LINK_LOCAL_OF_MAC`, and the tag of a network for `LINK_LOCAL_OF_NETWORK`.
+    """
 
     family: int
     value: int
     mask: int
+
+    @property
+    def version(self) -> int:
+        """Return the IP version of the packets that the term matches, or 0 for both."""
+        return min(self.family, 6)
+
+
+LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK = 7, 8
+
+
+class LocalLink(NamedTuple):
+    """The addresses with which the filtered interfaces of a network may exchange DHCP despite their ACLs.
+
+    `subnets` are the network's own, and `dhcp_servers` are the declared servers in other networks. `gateway`
+    is the MAC address of the network's router, if it has one.
+    """
+
+    tag: int
+    owner: Owner
+    subnets: tuple[AddressTerm, ...]
+    dhcp_servers: tuple[AddressTerm, ...]
+    gateway: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -754,3 +780,4 @@ class Switch:
     next_hop_probes: tuple[NextHopProbe, ...] = ()
     features: Mapping[str, Any] = field(default_factory=lambda: NO_FEATURE_RESULTS, hash=False)
     """Extra data for this bridge, by feature name. Each value comes from `CompileHooks.result`."""
+    local_links: tuple[LocalLink, ...] = ()

@@ -34,17 +34,16 @@ _MAX_PORT, _MAX_BYTE, _MAX_ZONE, _MAX_WORD, _MAX_COUNT, _MAX_LABELS = (
     2**128 - 1,
 )
 
-_Attributes = tuple[int, int | None, int, int, str]
-"""The zone, timeout, mark, labels and state of a connection."""
+_Attributes = tuple[int, int | None, int, int, str, str, Ends | None]
+"""The zone, timeout, mark, labels, state, helper and parent of a connection."""
 
 
-def parse_connections(text: str, protocol: str = "") -> Iterator[Connection]:
-    """Parse the entries of a conntrack dump lazily, optionally for only one protocol.
+def parse_connections(text: str) -> Iterator[Connection]:
+    """Parse the entries of a conntrack dump lazily.
 
     The iterator raises ValueError when it reaches an invalid line.
     """
-    start = f"{protocol}," if protocol else ""
-    return (parse_connection(line) for line in text.splitlines() if line and line.startswith(start))
+    return (parse_connection(line) for line in text.splitlines() if line)
 
 
 def parse_connection(line: str) -> Connection:
@@ -94,6 +93,8 @@ def _parse_attributes(text: str) -> _Attributes:
         _parse_number(rest, "mark", _MAX_WORD),
         _parse_number(rest, "labels", _MAX_LABELS),
         _parse_state(rest.get("protoinfo", "")),
+        rest.get("helper", ""),
+        _parse_tuple(rest["parent"][1:-1]) if "parent" in rest else None,
     )
 
 

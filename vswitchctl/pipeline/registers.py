@@ -153,6 +153,9 @@ NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
 One bit is for outbound NAT, and the other is for inbound NAT.
 """
 
+ROUTED_DHCP = Bits(REG[5], 8, 1, "routed_dhcp")
+"""This bit is set if a DHCP message comes from or goes to a gateway, so that the ACLs apply to it."""
+
 NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
 """The MTU of the network that the packet is routed to."""
 
@@ -177,6 +180,6 @@ REGISTERS: dict[str, Bits] = {
         *(NETWORK, OUT_PORT, LEARN, NO_FLOOD, FLOOD_PART, MESH, ZONE, DENIED, ACL_SET),
         *(ROUTER, *GATEWAY_WORDS, *NEXT_HOP_WORDS, NEXT_HOP_MAC, SCRATCH, REJECTED, FLOODED),
         *(TOO_LARGE, REMEMBERED, ASKING, NEXT_MTU, PUNT_REASON, ROUTED_FROM, ARP_LEARNED),
-        *(NAT_OUT_REPEATED, NAT_IN_REPEATED, STATELESS_DENIED),
+        *(NAT_OUT_REPEATED, NAT_IN_REPEATED, STATELESS_DENIED, ROUTED_DHCP),
     )
 }

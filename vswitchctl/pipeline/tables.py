@@ -263,12 +263,31 @@ STORM = Table(
 _PUNTS = frozenset({"controller", "punt_reason"})
 _RULE_MATCHES = frozenset(
     {"acl_set", "ct_state", "ct_mark", "conj_id", "dl_type", "nw_proto", "icmp_type", "icmpv6_type"}
-    | {"tcp_dst", "udp_dst", "sctp_dst", "ip_frag", "ct_nw_proto", "ct_tp_src", "ct_tp_dst", "zone"}
+    | {
+        "tcp_dst",
+        "udp_dst",
+        "sctp_dst",
+        "ip_frag",
+        "ct_nw_proto",
+        "ct_tp_src",
+        "ct_tp_dst",
+        "zone",
+        "network",
+    }
 )
 _COMMIT_SETS = frozenset({"denied", "stateless_denied", "rejected", "ct", "ct_mark", "scratch"}) | _PUNTS
 _RULE_SETS = _COMMIT_SETS | {"conjunction", "ct_clear"}
 _AUDIT = frozenset({"audit_key", "audit_record"})
-_CT_MATCHES = _UDP | {"nw_dst", "icmp_type", "icmpv6_type", "mesh"}
+_CT_MATCHES = _UDP | {
+    "network",
+    "nw_dst",
+    "ipv6_dst",
+    "nw_ttl",
+    "icmp_type",
+    "icmpv6_type",
+    "mesh",
+    "routed_dhcp",
+}
 _COMMIT_MATCHES = frozenset(
     {"zone", "denied", "rejected", "flooded", "asking", "ct_state", "ct_mark", "dl_type", "dl_dst"}
     | {"nw_proto", "tcp_src", "tcp_dst", "tcp_flags", "udp_dst", "stateless_denied"}
@@ -282,8 +301,8 @@ CT_FROM = Table(
     40,
     "ct_from",
     matches=_CT_MATCHES | _CHECK_MATCHES,
-    sets=frozenset({"zone", "ct", "scratch"}),
-    next=_AUDIT | {"check_from", "acl_set_from", "gateway"},
+    sets=frozenset({"zone", "ct", "scratch", "routed_dhcp"}),
+    next=_AUDIT | {"ct_from", "check_from", "acl_set_from", "gateway"},
     purpose=(
         "Sends the outbound packets of an interface with ACLs through conntrack, in the conntrack zone of "
         "that interface."
@@ -607,9 +626,9 @@ NAT_OUT = Table(
 CT_TO = Table(
     90,
     "ct_to",
-    matches=_CT_MATCHES | {"in_port", "out_port"},
-    sets=frozenset({"zone", "ct", "denied", "rejected", "scratch"}),
-    next=_AUDIT | {"acl_set_to", "qos_to"},
+    matches=_CT_MATCHES | {"in_port", "out_port", "dl_src", "nw_src", "ipv6_src"},
+    sets=frozenset({"zone", "ct", "denied", "rejected", "scratch", "routed_dhcp"}),
+    next=_AUDIT | {"ct_to", "acl_set_to", "qos_to"},
     purpose=(
         "Sends the inbound packets of an interface with ACLs through conntrack, in the conntrack zone of "
         "that interface."

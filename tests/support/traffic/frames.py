@@ -70,6 +70,13 @@ def udp(src: int, dst: int, data: bytes = b"data") -> bytes:
     return struct.pack("!HHHH", src, dst, 8 + len(data), 0) + data
 
 
+def udp6(src: str, dst: str, ip_src: str, ip_dst: str, datagram: bytes) -> bytes:
+    """Build a frame whose UDP datagram has a checksum, without which conntrack refuses it in IPv6."""
+    ends = IPv6Address(ip_src).packed + IPv6Address(ip_dst).packed
+    checksum = _sum(ends + struct.pack("!II", len(datagram), 17) + datagram) or 0xFFFF
+    return ipv6(src, dst, ip_src, ip_dst, 17, datagram[:6] + struct.pack("!H", checksum) + datagram[8:])
+
+
 def icmpv6(src: str, dst: str, ip_src: str, ip_dst: str, kind: int, body: bytes, code: int = 0) -> bytes:
     """body: what follows the checksum."""
     ends = IPv6Address(ip_src).packed + IPv6Address(ip_dst).packed

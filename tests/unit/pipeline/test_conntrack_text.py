@@ -30,7 +30,6 @@ VERBOSE = (
 
 
 def test_what_is_printed_is_understood() -> None:
-    assert list(parse_connections(f"{TCP}\n{ICMP6}\n", "icmpv6")) == [parse_connection(ICMP6)]
     assert list(parse_connections(f"{TCP}\n{ICMP6}\n")) == [
         Connection(
             "tcp", Ends("10.0.0.1", "10.0.0.2", 60302, 80), Ends("10.0.0.2", "10.0.0.1", 80, 60302), 5, 86399,

@@ -246,6 +246,9 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             "nat_in_done": "nat_in_done",
             "nat_out_done": "nat_out_done",
             "nat_out": "nat_out_done",
+            # Routed DHCP is looked up a second time, without its exemption.
+            "ct_from": "ct_from",
+            "ct_to": "ct_to",
         }
         assert all(names[name].id > table.id for name in table.next - {back.get(table.name)})
         assert table.matches <= set(f.FIELDS) | set(REGISTERS)

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.samples.pipeline_document import SAMPLE, compiled
 from vswitchctl.errors import InternalError
-from vswitchctl.model.flow import Flow, PartedTable
+from vswitchctl.model.flow import Flow, table_id, PartedTable
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline import tables
 from vswitchctl.pipeline.actions import clone, ct, output, resubmit
@@ -58,7 +58,9 @@ def test_every_jump_into_the_stage_is_redirected_and_nothing_else_changes(stage:
     linked = TableLinker([app_with(table)]).link(flows, BRIDGE)
     jump = re.compile(rf"(goto_table:|resubmit\(,){stage.entry_id}\b")
     for key, value in built_in.items():
-        expected = jump.sub(rf"\g<1>{table.id}", describe(Flow(key, value)).text)
+        text = describe(Flow(key, value)).text
+        has_entered = table_id(key) == stage.entry_id
+        expected = text if has_entered else jump.sub(rf"\g<1>{table.id}", text)
         assert describe(Flow(key, linked[key])).text == expected
     assert any(linked[key] != value for key, value in built_in.items())
     assert actions_of(linked)[table.id, 0] == f"goto_table:{stage.entry_id}"

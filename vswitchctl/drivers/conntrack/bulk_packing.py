@@ -12,7 +12,7 @@ from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
-from vswitchctl.model.state.conntrack import Connection, Ends, Translated
+from vswitchctl.model.state.conntrack import ENDED, Connection, Ends, Translated, protocol_number
 from vswitchctl.pipeline.layout import Part, Var, number
 
 Columns = dict[str, Sequence[int]]
@@ -37,6 +37,10 @@ class Shape(NamedTuple):
     version: int
     labelled: bool
     nat: Translated
+
+    @property
+    def number(self) -> int:
+        return protocol_number(self.protocol) or 0
 
 
 def group_by_shape(
@@ -85,6 +89,11 @@ def slot(octets: int, name: str) -> tuple[Part, ...]:
     return number(octets, Var(name), limit=(1 << 8 * octets) - 1)
 
 
+def can_write(connection: Connection) -> bool:
+    """Check whether an entry of this protocol can be written into conntrack."""
+    return not _unsupported_reason(connection)
+
+
 def _unsupported_reason(connection: Connection) -> str:
     """Return why a connection cannot be added to conntrack, or '' if it can be added.
 
@@ -97,6 +106,10 @@ def _unsupported_reason(connection: Connection) -> str:
     )
     if protocol in ("tcp", "udp"):
         is_supported = original.icmp is None and reply.icmp is None
+    elif protocol not in (*ECHO_REQUEST_TYPES, "sctp"):
+        # An entry without ports, such as one of GRE, is written only to block the connection.
+        is_known = protocol_number(protocol) is not None and original.icmp is None and reply.icmp is None
+        is_supported = is_known and bool(connection.mark & ENDED) and not connection.translated
     else:
         is_echo_request = original.icmp is not None and original.icmp[1] == ECHO_REQUEST_TYPES.get(protocol)
         is_supported = is_echo_request and reply.icmp is not None and is_ipv6 is (protocol == "icmpv6")

@@ -16,18 +16,19 @@ Dumping the zones separately would be slow, because the userspace datapath scans
 
 
 def dump_connections(
-    zones: Collection[int], kind: str, appctl: Callable[..., str], protocol: str = ""
+    zones: Collection[int], kind: str, appctl: Callable[..., str], *, parents: bool = False
 ) -> Iterator[Connection]:
-    """Yield the conntrack entries of the given zones, optionally for only one protocol.
+    """Yield the conntrack entries of the given zones.
 
-    The result may include entries of other zones, so the caller must filter it. Raises Unreachable or
-    UserError if the dump fails.
+    The result may include entries of other zones, so the caller must filter it. With `parents`, data
+    connections name their control connection, and the counters are left out. Raises Unreachable or UserError
+    if the dump fails.
     """
     selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= MAX_SEPARATE_DUMPS else [[]]
     for selector in selectors:
-        text = appctl("dpctl/dump-conntrack", "-s", f"{kind}@ovs-{kind}", *selector)
+        text = appctl("dpctl/dump-conntrack", "-m" if parents else "-s", f"{kind}@ovs-{kind}", *selector)
         try:
-            yield from parse_connections(text, protocol)
+            yield from parse_connections(text)
         except ValueError as error:
             raise Unreachable(
                 f"cannot parse the list of connections from Open vSwitch: {error}",

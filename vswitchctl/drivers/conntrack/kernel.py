@@ -30,7 +30,7 @@ from vswitchctl.drivers.conntrack.bulk_packing import (
 )
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import ATTRIBUTE, HEADER, NLA_F_NESTED, attribute_numbers
-from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS, UDP_TIMEOUT, Connection
+from vswitchctl.model.state.conntrack import UDP_TIMEOUT, Connection
 from vswitchctl.pipeline.actions import size
 from vswitchctl.pipeline.layout import Layout, Part
 
@@ -53,6 +53,9 @@ IDLE_TIMEOUTS = {"tcp": 432000, "udp": UDP_TIMEOUT, "icmp": 30, "icmpv6": 30}
 
 Except for UDP, the values are the kernel's defaults (nf_conntrack-sysctl).
 """
+
+GENERIC_TIMEOUT = 600
+"""The kernel's default timeout for all other protocols (nf_conntrack_generic_timeout)."""
 
 LIBERAL_TCP_FLAGS = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
 """These flags turn off conntrack's TCP window checks for a connection copied from another host.
@@ -111,7 +114,7 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
         *_nested(CTA["CTA_TUPLE_ORIG"], *_encode_tuple(shape, reply=False)),
         *_nested(CTA["CTA_TUPLE_REPLY"], *_encode_tuple(shape, reply=True)),
         *_attribute(CTA["CTA_STATUS"], pack(">I", status)),
-        *_attribute(CTA["CTA_TIMEOUT"], pack(">I", IDLE_TIMEOUTS[shape.protocol])),
+        *_attribute(CTA["CTA_TIMEOUT"], pack(">I", IDLE_TIMEOUTS.get(shape.protocol, GENERIC_TIMEOUT))),
         *_attribute(CTA["CTA_MARK"], *slot(4, "mark")),
         *_attribute(CTA["CTA_ZONE"], pack(">H", zone)),
     ]
@@ -173,7 +176,7 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
         *_attribute(IP[f"{family}_SRC"], *source),
         *_attribute(IP[f"{family}_DST"], *destination),
     ]
-    protocol = _attribute(PROTO["CTA_PROTO_NUM"], bytes([IP_PROTOCOL_NUMBERS[shape.protocol]]))
+    protocol = _attribute(PROTO["CTA_PROTO_NUM"], bytes([shape.number]))
     if shape.protocol in ECHO_REQUEST_TYPES:
         kind = "CTA_PROTO_ICMP" if shape.version == 4 else "CTA_PROTO_ICMPV6"
         protocol += [

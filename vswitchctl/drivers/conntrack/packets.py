@@ -28,7 +28,7 @@ from vswitchctl.drivers.conntrack.bulk_packing import (
     slot,
     tuple_columns,
 )
-from vswitchctl.model.state.conntrack import CARRIED, IP_PROTOCOL_NUMBERS, Connection
+from vswitchctl.model.state.conntrack import CARRIED, Connection
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, nat, set_field, size
 from vswitchctl.pipeline.layout import Layout, Part, Var
@@ -47,25 +47,30 @@ class Packets(NamedTuple):
     bodies: Sequence[bytes]
 
 
-def build_packets(connections: Iterable[Connection], zone: int) -> tuple[list[Packets], Counter[str]]:
+def build_packets(
+    connections: Iterable[Connection], zone: int, *, placeholders: bool = True
+) -> tuple[list[Packets], Counter[str]]:
     """Build the OpenFlow packet-out messages that add the given connections to conntrack.
 
-    Return the messages, and the number of unsupported connections for each reason.
+    Without `placeholders`, a TCP entry keeps its direction, and an existing one only gets the new mark
+    (process_one in lib/conntrack.c sets the mark even for an invalid packet). Return the messages, and the
+    number of unsupported connections for each reason.
     """
     shapes, untransferable = group_by_shape(connections, _unsupported_nat_reason)
-    return [_build_batch(shape, members, zone) for shape, members in shapes.items()], untransferable
+    batches = [_build_batch(shape, members, zone, placeholders) for shape, members in shapes.items()]
+    return batches, untransferable
 
 
 def _unsupported_nat_reason(connection: Connection) -> str:
     return BOTH_NAT if len(connection.translated) > 1 else ""
 
 
-def _build_batch(shape: Shape, members: Sequence[Connection], zone: int) -> Packets:
+def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeholders: bool) -> Packets:
     first, second = (
         [connection.original for connection in members],
         [connection.reply for connection in members],
     )
-    needs_renewal = _needs_renewal(shape)
+    needs_renewal = placeholders and shape.protocol == "tcp" and not shape.nat
     if needs_renewal:
         first, second = second, first
     columns: Columns = {
@@ -77,10 +82,6 @@ def _build_batch(shape: Shape, members: Sequence[Connection], zone: int) -> Pack
     columns |= _checksums(shape, columns)
     actions, layout = _build_template(shape, zone, tuple(columns))
     return Packets(actions, list(layout.many(list(columns.values()), len(members))))
-
-
-def _needs_renewal(shape: Shape) -> bool:
-    return shape.protocol == "tcp" and not shape.nat
 
 
 @lru_cache(maxsize=64)
@@ -121,7 +122,7 @@ def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
     if shape.protocol in ECHO_REQUEST_TYPES:
         kind = f.ICMP_TYPE if shape.version == 4 else f.ICMPV6_TYPE
         yield set_field(kind, ECHO_REPLY_TYPES[shape.protocol])
-    else:
+    elif shape.protocol in ("tcp", "udp"):
         ports = (f.TCP_SRC, f.TCP_DST) if shape.protocol == "tcp" else (f.UDP_SRC, f.UDP_DST)
         yield set_field(ports[0], Var(f"{name}_low"))
         yield set_field(ports[1], Var(f"{name}_high"))
@@ -142,7 +143,7 @@ def _frame(shape: Shape) -> list[Part]:
     The IP addresses, ports and checksums are filled in later. Both MAC addresses are zero.
     """
     low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
-    rest = _FIXED_HEADER_FIELDS[shape.protocol]
+    rest = _FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2))
     if shape.protocol in ECHO_REQUEST_TYPES:
         body: list[Part] = [*high, *checksum, *low, bytes(2)]
     else:
@@ -156,7 +157,7 @@ def _frame(shape: Shape) -> list[Part]:
             *addresses,
             *body,
         ]
-    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), IP_PROTOCOL_NUMBERS[shape.protocol], 64)
+    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), shape.number, 64)
     return [bytes(12) + b"\x86\xdd" + head, *addresses, *body]
 
 
@@ -166,9 +167,7 @@ def _transport_header_length(shape: Shape) -> int:
 
 def _ipv4_header_start(shape: Shape) -> bytes:
     """Return the part of the IPv4 header that precedes the checksum (RFC 791 section 3.1)."""
-    return pack(
-        ">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, 64, IP_PROTOCOL_NUMBERS[shape.protocol]
-    )
+    return pack(">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, 64, shape.number)
 
 
 def _checksums(shape: Shape, columns: Columns) -> Columns:
@@ -180,12 +179,8 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
     address_sums = [
         sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)
     ]
-    body = int.from_bytes(_FIXED_HEADER_FIELDS[shape.protocol], "big")
-    pseudo = (
-        0
-        if shape.protocol == "icmp"
-        else _transport_header_length(shape) + IP_PROTOCOL_NUMBERS[shape.protocol]
-    )
+    body = int.from_bytes(_FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2)), "big")
+    pseudo = 0 if shape.protocol == "icmp" else _transport_header_length(shape) + shape.number
     covered = [0] * len(address_sums) if shape.protocol == "icmp" else address_sums
     sums: Columns = {
         "checksum": [

@@ -103,7 +103,7 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
     """
     connections, skipped = [], Counter[str]()
     for line in lines:
-        protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
+        protocol, original, reply, _, _, mark, labels, state, _, _ = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
             # Restore the direction of a conntrack entry that an earlier migration stored in reverse.
@@ -132,6 +132,11 @@ def count_unrenewed(lines: Iterable[str]) -> int:
     See `openflow_apps/conntrack/transferred_connections.py` for these flows.
     """
     return sum(bool(parse_connection(line).mark & (CARRIED | RENEWED)) for line in lines)
+
+
+def is_open(connection: Connection) -> bool:
+    """Check whether a connection is neither closed nor still in its handshake."""
+    return _skip_reason(connection.protocol, connection.state, bool(connection.mark & RENEWED)) is None
 
 
 def _key(connection: Connection) -> tuple[object, ...]:

@@ -9,9 +9,11 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from vswitchctl.drivers.conntrack.bulk_packing import can_write
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.packets import build_packets
-from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.drivers.conntrack.select import is_open
+from vswitchctl.model.state.conntrack import ENDED, Connection
 
 if TYPE_CHECKING:
     from vswitchctl.drivers.openflow import OpenFlowDriver
@@ -49,6 +51,29 @@ class Conntrack:
         frames, untransferable = build_packets(connections, zone)
         self._openflow.send_packets(self._bridge, frames)
         return untransferable
+
+    def block(self, zone: int, connections: Iterable[Connection]) -> None:
+        """Make the ACL flows drop the packets of the given connections, in both directions.
+
+        An open connection keeps its entry and gets the mark `ENDED`. Without an entry, the server's next
+        packet would count as a new connection in the other direction. The entries of FTP and TFTP are deleted
+        first, because only that removes a helper's expectations (conn_clean__ in lib/conntrack.c), and
+        because Open vSwitch never changes the mark of a data connection (set_mark). Raises Unreachable or
+        ApplyError.
+        """
+        deleted, marked = [], []
+        for connection in connections:
+            ended = connection._replace(mark=connection.mark | ENDED)
+            keeps_entry = is_open(connection) and can_write(ended)
+            if keeps_entry:
+                marked.append(ended)
+            if connection.has_helper or not keeps_entry:
+                deleted.append(connection)
+        self.end(zone, deleted)
+        if self._kind == "system":
+            put(marked, zone)
+        else:
+            self._openflow.send_packets(self._bridge, build_packets(marked, zone, placeholders=False)[0])
 
     def end(self, zone: int, connections: Iterable[Connection]) -> None:
         """Delete the conntrack entries of the given connections.

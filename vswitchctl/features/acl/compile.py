@@ -12,14 +12,15 @@ from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import Endpoint
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.forwarding_plan import host_endpoints
-from vswitchctl.compiler.inputs import LAYOUT, RULE_PLACES, TOPOLOGY, ZONES
+from vswitchctl.compiler.inputs import LAYOUT, RULE_PLACES, TAGS, TOPOLOGY, ZONES
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers, switch_ports
+from vswitchctl.features.acl.compile_local_links import local_links
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.model.switch import AclSet, Coverage, PortAcl, SwitchPort
 from vswitchctl.topology.queries.hashed_numbers import Names, number_acl_sets
 
 _set_numbers = Step(number_acl_sets, LAYOUT, compare=True)
-_acl_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, _set_numbers, RULE_PLACES)
+_acl_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, _set_numbers, RULE_PLACES, TAGS)
 
 
 @step(_acl_sets, compare=True)
@@ -88,4 +89,6 @@ def _bridge_sets(
     }
 
 
-HOOKS = CompileHooks(port_fields={"acl": _port_acls}, flow_only_fields={"acl_sets": _bridge_sets})
+HOOKS = CompileHooks(
+    port_fields={"acl": _port_acls}, flow_only_fields={"acl_sets": _bridge_sets, "local_links": local_links}
+)

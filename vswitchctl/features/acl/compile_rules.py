@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
 from typing import NamedTuple, cast
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
@@ -11,7 +12,7 @@ from vswitchctl.memo import same
 from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
 from vswitchctl.model.state.intent import NO_PLACES, Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
+from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
 from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
@@ -26,6 +27,10 @@ PROTOCOLS = {
 }
 
 FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
+
+WHOLE_MAC, WHOLE_TAG = (1 << 48) - 1, (1 << 16) - 1
+
+NO_TAGS: Mapping[str, int] = MappingProxyType({})
 
 
 CachedRule = tuple[tuple[object, ...], AclRule]
@@ -61,22 +66,27 @@ class AclSets:
 
     def __init__(self) -> None:
         self._layout: tuple[object, ...] = ()
-        self._peers: dict[Peer, tuple[object, tuple[AddressTerm, ...]]] = {}
+        self._tags = NO_TAGS
+        self._peers: dict[tuple[Peer, bool], tuple[object, tuple[AddressTerm, ...]]] = {}
         self._sets: dict[Names, _CachedSet] = {}
         self._last_result: tuple[AclSet, ...] = ()
 
     def __call__(
-        self, topology: Topology, numbers: Mapping[Names, int], places: Places = NO_PLACES
+        self,
+        topology: Topology,
+        numbers: Mapping[Names, int],
+        places: Places = NO_PLACES,
+        tags: Mapping[str, int] = NO_TAGS,
     ) -> tuple[AclSet, ...]:
         """Compile each list of ACLs, such as [web, ssh], into one rule set.
 
         `numbers` gives the IDs and order of the rule sets, and `places` gives the rules' sequence numbers.
-        Both must match the current topology.
+        Both must match the current topology. The networks' `tags` may be left out to count flows.
         """
-        layout = topology.name, topology.nodes, topology.networks
+        layout = topology.name, topology.nodes, topology.networks, tags
         layout_changed = not same(self._layout, layout)
         if layout_changed:
-            self._layout, self._peers = layout, {}
+            self._layout, self._tags, self._peers = layout, tags, {}
         conjunctions, sets = HashedNumberAllocator(), dict[Names, _CachedSet]()
         for names, number in numbers.items():
             rule_places = tuple(tuple(rule_sequence_numbers(topology.acls, places, name)) for name in names)
@@ -99,7 +109,7 @@ class AclSets:
     def _has_outdated_peers(self, topology: Topology, cached: _CachedSet) -> bool:
         """Check whether the addresses of a source or destination in a cached rule set have changed."""
         return any(
-            compiled.peers is not None and compiled.peers != self._terms(topology, cast(Rule, inputs[0]).peer)
+            compiled.peers is not None and compiled.peers != self._terms(topology, cast(Rule, inputs[0]))
             for inputs, compiled in cached.rules.values()
         )
 
@@ -123,7 +133,7 @@ class AclSets:
                 number = conjunctions.of(*names, name, place)
                 conjunction_ids.add(number)
                 is_collision_free &= number == hash32(*names, name, place)
-                inputs = rule, self._terms(topology, rule.peer), number
+                inputs = rule, self._terms(topology, rule), number
                 cached = previous.rules.get((name, place)) if previous is not None else None
                 if cached is None or cached[0] != inputs:
                     cached = inputs, _compile_rule(topology, name, rank, place, *inputs)
@@ -138,17 +148,20 @@ class AclSets:
             made_of, groups, frozenset(conjunction_ids) if is_collision_free else None, rules, acl_set
         )
 
-    def _terms(self, topology: Topology, peer: Peer) -> tuple[AddressTerm, ...] | None:
+    def _terms(self, topology: Topology, rule: Rule) -> tuple[AddressTerm, ...] | None:
         """Return the remote addresses that an ACL rule matches, or None if it matches any address.
 
         The addresses of a group are cached until the group changes.
         """
+        peer, denies = rule.peer, rule.action != "allow"
         if not peer.named:
             return None
         group = topology.groups.get(peer.group) if peer.group is not None else None
-        cached = self._peers.get(peer)
+        cached = self._peers.get((peer, denies))
         if cached is None or cached[0] is not group:
-            self._peers[peer] = cached = group, tuple(remove_covered_terms(peer_terms(topology, peer)))
+            link_local = _link_local_terms(topology, peer, self._tags) if denies else ()
+            terms = remove_covered_terms((*peer_terms(topology, peer), *link_local))
+            self._peers[peer, denies] = cached = group, tuple(terms)
         return cached[1]
 
 
@@ -190,11 +203,11 @@ def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
     """Yield the addresses of an ACL rule's source or destination. The result may be empty."""
     ((kind, name),) = peer.named.items()
     if kind == "cidr":
-        yield _term(address_range(name))
+        yield address_term(address_range(name))
     elif kind == "network":
-        yield from map(_term, map(address_range, topology.networks[name].subnets))
+        yield from map(address_term, map(address_range, topology.networks[name].subnets))
     elif kind == "group":
-        yield from map(_term, map(address_range, topology.groups[name].addresses))
+        yield from map(address_term, map(address_range, topology.groups[name].addresses))
     for end in peer_ends(topology, peer):
         yield from _endpoint_terms(topology, end)
 
@@ -203,12 +216,27 @@ def _endpoint_terms(topology: Topology, end: str) -> Iterator[AddressTerm]:
     """Yield the declared IP addresses of an interface, or its MAC address if it has no IP address."""
     interface = topology.interface(end)
     if interface is not None and interface.ip:
-        yield from map(_term, map(host_range, interface.ip))
+        yield from map(address_term, map(host_range, interface.ip))
     else:
-        yield AddressTerm(0, mac_number(topology.endpoint_mac(end)), (1 << 48) - 1)
+        yield AddressTerm(0, mac_number(topology.endpoint_mac(end)), WHOLE_MAC)
 
 
-def _term(found: Range) -> AddressTerm:
+def _link_local_terms(topology: Topology, peer: Peer, tags: Mapping[str, int]) -> Iterator[AddressTerm]:
+    """Yield the terms for a peer's link-local IPv6 traffic, which its declared addresses do not cover.
+
+    An endpoint chooses its link-local address itself, so only its MAC address or its network identifies it.
+    """
+    if peer.network is not None:
+        yield AddressTerm(LINK_LOCAL_OF_NETWORK, tags.get(peer.network, 0), WHOLE_TAG)
+    for end in peer_ends(topology, peer):
+        interface = topology.interface(end)
+        if interface is not None:
+            own = [topology.endpoint_mac(end)] if interface.ip else []
+            for mac in (*own, *(pair.mac for pair in interface.allowed if pair.mac)):
+                yield AddressTerm(LINK_LOCAL_OF_MAC, mac_number(mac), WHOLE_MAC)
+
+
+def address_term(found: Range) -> AddressTerm:
     return AddressTerm(found.version, found.address, found.mask)
 
 

@@ -63,15 +63,16 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
     """Return the flow counts of the ACLs in `names`, or of all ACLs. The topology must be valid."""
     chosen = topology.acls if names is None else names
     # Compile and count the addresses of a group only once, because many rules may use one large group.
-    compile_sets, families = AclSets(), dict[Peer, Counter[int]]()
+    compile_sets, families = AclSets(), dict[tuple[Peer, bool], Counter[int]]()
     costs = []
     for name in chosen:
         (acl_set,) = compile_sets(topology, {(name,): 0})
         flows = []
         for declared, rule in zip(topology.acls[name], acl_set.rules, strict=True):
-            if declared.peer not in families:
-                families[declared.peer] = Counter(term.family for term in rule.peers or ())
-            flows.append(rule_cost(rule, families[declared.peer]))
+            peer = declared.peer, rule.allow
+            if peer not in families:
+                families[peer] = Counter(term.version for term in rule.peers or ())
+            flows.append(rule_cost(rule, families[peer]))
         costs.append(AclCost(name, tuple(flows)))
     return tuple(costs)
 

@@ -12,7 +12,7 @@ from vswitchctl.features.acl.views import rule_words
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, PORT_PROTOCOLS, Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.audit import AuditEntryView
-from vswitchctl.topology.queries.acl_verdicts import parse_ip_address
+from vswitchctl.topology.queries.acl_verdicts import is_link_local, parse_ip_address
 from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT
 
 CLIENT_PORTS: Final = "1024-65535"
@@ -130,6 +130,8 @@ class CurrentRules:
 
     def _has_peer(self, rule: Rule, version: int, address: int) -> bool:
         """Check a rule's peer. The record has no MAC addresses, so any deny rule for a MAC may apply."""
+        if rule.action != "allow" and rule.peer.cidr is None and is_link_local(version, address):
+            return True
         return not rule.peer.named or any(
             term.family == version and address & term.mask == term.value
             if term.family

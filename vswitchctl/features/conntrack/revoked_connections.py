@@ -1,7 +1,7 @@
 """End the open connections that the ACLs or NAT rules no longer allow.
 
-The switch checks a connection again only when the client sends a packet. A UDP client may never do so, so
-this module blocks forbidden UDP connections directly.
+The switch checks a connection again only when the client sends a packet. A client may never do so, and the
+data connections of FTP and TFTP are not checked at all, so this module blocks forbidden connections directly.
 
 For NAT, see `features/nat/outdated_connections.py`.
 """
@@ -12,6 +12,8 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, partial
+from itertools import groupby
+from operator import attrgetter
 
 from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
@@ -19,22 +21,26 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, IP_PROTOCOL_NUMBERS, Connection
+from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Interface, Topology
+from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
-from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parse_ip_address
+from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, is_link_local, parse_ip_address
+from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.number_holders import HostZones
 from vswitchctl.topology.queries.traffic_classes import Traffic
-from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
+from vswitchctl.topology.queries.vm_references import parse_reference, peer_members
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
+MAX_SEARCHES = 3
+"""Conntrack is searched at most this often after one change."""
 
 ZonesByAcls = Mapping[Acls, Mapping[int, str]]
 """Interfaces grouped by their list of ACLs, as {ACL names: {conntrack zone: interface name}}."""
@@ -90,36 +96,44 @@ def find_revoked_connections(
 
     `ends` maps each conntrack zone to the name of its interface.
     """
-    # Evaluate the ACLs lazily, because most changes affect no open UDP connection.
-    rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_has_mac_peers, topology))
+    # Evaluate the ACLs lazily, because most changes affect no open connection.
+    rulings_of = cache(partial(Rulings, topology))
+    link_local_owners = cache(partial(_list_link_local_owners, topology))
+
+    def may_be_allowed(interface: Interface, connection: Connection) -> bool:
+        """Check whether the rules would let the connection begin, or its control connection if it has one.
+
+        An entry has no MAC addresses, so it counts as allowed if it is allowed for any peer that it may have.
+        """
+        rulings, ends = rulings_of(), connection.parent or connection.original
+        inward = not connection.mark & FROM_PORT
+        address = ends.source if inward else ends.destination
+        version, number = parse_ip_address(address)
+        bits = rulings.bits(version, number)
+        if is_link_local(version, number):
+            owner = link_local_owners().get((interface.network, address), "")
+            bits |= rulings.link_local_bits(interface.network, owner)
+        traffic = Traffic("", version, protocol_number(connection.protocol) or 0, ends.destination_port)
+        return any(
+            rulings.opens(interface.acls, traffic, inward=inward, peer=bits | by_mac).passes
+            for by_mac in {0, *rulings.mac_bits.values()}
+        )
+
     for connection in connections:
         end = ends.get(connection.zone)
         interface = None if end is None else topology.interface(end)
-        if interface is None or connection.mark & ENDED or by_mac(interface.acls):
-            continue
-        rulings = rulings_of()
-        inward = not connection.mark & FROM_PORT
-        version, peer = parse_ip_address(
-            connection.original.source if inward else connection.original.destination
-        )
-        traffic = Traffic(
-            "", version, IP_PROTOCOL_NUMBERS[connection.protocol], connection.original.destination_port
-        )
-        ruling = rulings.opens(interface.acls, traffic, inward=inward, peer=rulings.bits(version, peer))
-        if not ruling.passes:
+        # The mark does not reach the expectations and the data connections of a helper.
+        is_blocked = connection.mark & (ENDED | ASKED) and not connection.has_helper
+        if interface is not None and not is_blocked and not may_be_allowed(interface, connection.opened):
             yield connection
 
 
-def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
-    """Check whether any rule of the given ACLs matches on a MAC address.
-
-    These rules cannot be applied to conntrack entries, which contain no MAC addresses.
-    """
-    for rule in (rule for acl in acls for rule in topology.acls[acl]):
-        interfaces = map(topology.interface, peer_ends(topology, rule.peer))
-        if any(interface is None or not interface.ip for interface in interfaces):
-            return True
-    return False
+def _list_link_local_owners(topology: Topology) -> dict[tuple[str, str], str]:
+    """Return the interfaces by their network and the link-local address that their MAC address implies."""
+    return {
+        (interface.network, link_local_address(topology.endpoint_mac(end))): end
+        for end, interface in topology.endpoints().items()
+    }
 
 
 class RevokedConnections(Worker, Watcher):
@@ -144,7 +158,7 @@ class RevokedConnections(Worker, Watcher):
             self.wake()
 
     def _look(self) -> None:
-        """End denied UDP connections, and connections with an outdated NAT translation.
+        """End denied connections, and connections with an outdated NAT translation.
 
         The worker tries again if this method raises Unreachable or ApplyError.
         """
@@ -174,19 +188,20 @@ class RevokedConnections(Worker, Watcher):
             self._loop.snapshot().last_pass.desired.ovs.bridges
         ).items():
             table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
-            ended = defaultdict[int, list[Connection]](list)
-            for connection in find_revoked_connections(
-                stored.topology, zones, dump_connections(zones, datapath, self._appctl, "udp")
-            ):
-                ended[connection.zone].append(connection._replace(mark=connection.mark | ENDED))
-            for zone, connections in ended.items():
-                table.inject(zone, connections)
-                log_context = about(Owner(stored.topology.name, f"interfaces/{zones[zone]}"))
-                LOG.info(
-                    "ended %d UDP connections that the ACLs no longer allow",
-                    len(connections),
-                    extra=log_context,
-                )
+            for _ in range(MAX_SEARCHES):
+                entries = dump_connections(zones, datapath, self._appctl, parents=True)
+                revoked = list(find_revoked_connections(stored.topology, zones, entries))
+                for zone, group in groupby(sorted(revoked, key=attrgetter("zone")), attrgetter("zone")):
+                    connections = list(group)
+                    table.block(zone, connections)
+                    LOG.info(
+                        "ended %s that the ACLs no longer allow",
+                        counted(len(connections), "connection"),
+                        extra=about(Owner(stored.topology.name, f"interfaces/{zones[zone]}")),
+                    )
+                # A helper may have admitted more data connections since the dump.
+                if not any(connection.has_helper for connection in revoked):
+                    break
 
     def _end_translated(self, stored: Stored, before: Topology | None) -> None:
         changed = changed_translations(before, stored.topology)

@@ -28,8 +28,8 @@ NUMBERED = {6: "tcp", 17: "udp", 132: "sctp"}
 """The names of the IP protocols that use ports, indexed by IANA protocol number."""
 ICMP_PROTOCOLS = ("icmp", "icmpv6")
 
-LINK_TYPES = (130, 131, 132, 133, 134, 135, 136, 143)
-"""The ICMPv6 types that are exempt from ACLs, because an IPv6 link cannot work without them.
+MLD_TYPES, ND_TYPES = (130, 131, 132, 143), (133, 134, 135, 136)
+"""The ICMPv6 types that are exempt from ACLs on the local link, because IPv6 cannot work without them.
 
 The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to router and neighbour discovery
 (RFC 4861). See RFC 4890 section 4.4.1.

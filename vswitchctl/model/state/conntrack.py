@@ -89,6 +89,17 @@ class Ends(NamedTuple):
 IP_PROTOCOL_NUMBERS = {"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132}
 """The IANA numbers of the IP protocols that Open vSwitch knows by name."""
 
+_OTHER_PROTOCOL_NUMBERS = {"igmp": 2, "dccp": 33, "udplite": 136}
+"""The further names in a conntrack dump (ct_dpif_format_ipproto in lib/ct-dpif.c). The rest are numbers."""
+
+
+def protocol_number(protocol: str) -> int | None:
+    """Return the IP protocol number of a protocol in a conntrack dump, or None if the name is unknown."""
+    if protocol.isdecimal():
+        return int(protocol) if int(protocol) < 256 else None
+    return IP_PROTOCOL_NUMBERS.get(protocol, _OTHER_PROTOCOL_NUMBERS.get(protocol))
+
+
 _ICMP_REQUESTS = frozenset({8, 13, 15})
 
 Translated = tuple[Literal["src", "dst"], ...]
@@ -105,7 +116,9 @@ _TRANSLATED: dict[tuple[bool, bool], Translated] = {
 class Connection(NamedTuple):
     """An entry of a conntrack table.
 
-    `timeout` is the remaining lifetime in seconds, if known. Only TCP and SCTP entries have a `state`.
+    `timeout` is the remaining lifetime in seconds, if known. Only TCP and SCTP entries have a `state`. A
+    control connection of FTP or TFTP names its `helper`, and its original direction is the `parent` of its
+    data connections.
     """
 
     protocol: Name
@@ -116,6 +129,13 @@ class Connection(NamedTuple):
     mark: Word = 0
     labels: Labels = 0
     state: str = ""
+    helper: str = ""
+    parent: Ends | None = None
+
+    @property
+    def has_helper(self) -> bool:
+        """Check whether this is a control or a data connection of a conntrack helper."""
+        return bool(self.helper) or self.parent is not None
 
     @property
     def opened(self) -> Connection:

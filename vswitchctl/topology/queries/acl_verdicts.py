@@ -6,7 +6,10 @@ mask with the bits of all subnets and groups that contain it.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
+from functools import cached_property, reduce
+from operator import or_
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
@@ -71,6 +74,13 @@ class Prefixes:
             if prefix_version == version and address >> (bits - length) in prefixes:
                 yield length, address >> (bits - length)
 
+    def ranges(self, version: int) -> Iterator[tuple[int, int]]:
+        """Yield the first address of each subnet, and the first address after it."""
+        for (prefix_version, length), prefixes in self._lengths.items():
+            shift = ADDRESS_BITS[version] - length
+            if prefix_version == version:
+                yield from ((prefix << shift, prefix + 1 << shift) for prefix in prefixes)
+
 
 def parse_ip_address(address: str) -> tuple[int, int]:
     """Parse an IP address into (IP version, integer value).
@@ -81,11 +91,16 @@ def parse_ip_address(address: str) -> tuple[int, int]:
     return version, int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
 
 
+def is_link_local(version: int, address: int) -> bool:
+    """Check whether an address lies in fe80::/10 (RFC 4291 section 2.4)."""
+    return version == 6 and address >> 118 == 0xFE80 >> 6
+
+
 class _Rule(NamedTuple):
     """An ACL rule, preprocessed for fast matching.
 
-    `peer` is the bit assigned to the rule's remote subnet or address group. If `peer` is 0, the rule matches
-    any address. `versions` holds IP versions (4 or 6).
+    `peer` has the bits assigned to the rule's remote subnet or address group. If `peer` is 0, the rule
+    matches any address. `versions` holds IP versions (4 or 6).
     """
 
     acl: str
@@ -108,6 +123,8 @@ class Rulings:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self._peers: dict[Peer, tuple[int, Prefixes]] = {}
+        self._interface_bits = defaultdict[str, int](int)
+        self._network_bits = defaultdict[str, int](int)
         self._rules: dict[tuple[Acls, str], tuple[_Rule, ...]] = {}
         self._known: dict[tuple[Acls, Traffic, bool, bool, int, bool], Ruling] = {}
         self._masks: dict[Acls, int] = {}
@@ -115,7 +132,7 @@ class Rulings:
             for direction in ("in", "out"):
                 self._rules[acls, direction] = tuple(self._compile_rules(acls, direction))
             rules = (*self._rules[acls, "in"], *self._rules[acls, "out"])
-            self._masks[acls] = sum({rule.peer for rule in rules})
+            self._masks[acls] = reduce(or_, (rule.peer for rule in rules), 0)
 
     def bits(self, version: int, address: int) -> int:
         """Return a bit mask that shows which subnets and groups in the ACL rules contain an IP address."""
@@ -124,6 +141,26 @@ class Rulings:
             for bit, prefixes in self._peers.values()
             if any(True for _ in prefixes.find(version, address))
         )
+
+    def link_local_bits(self, network: str, end: str = "") -> int:
+        """Return the bits that a peer has besides those of its address, if that address is link-local IPv6.
+
+        `network` is the peer's network, and `end` is its interface if that is known.
+        """
+        return self._network_bits.get(network, 0) | self._interface_bits.get(end, 0)
+
+    @cached_property
+    def mac_bits(self) -> dict[str, int]:
+        """Return the bits of each interface that rules match by its MAC address, as it has no IP address."""
+        interfaces = {end: self._topology.interface(end) for end in self._interface_bits}
+        return {
+            end: self._interface_bits[end] for end, nic in interfaces.items() if nic is None or not nic.ip
+        }
+
+    def edges(self, version: int) -> set[int]:
+        """Return the first address of each range of addresses that all rules treat alike."""
+        ranges = (found for _, prefixes in self._peers.values() for found in prefixes.ranges(version))
+        return {0, *(edge for found in ranges for edge in found)} - {1 << ADDRESS_BITS[version]}
 
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
         """Return whether the ACLs allow the first packet of a connection, and which rule decides.
@@ -161,7 +198,7 @@ class Rulings:
         return _Rule(
             acl,
             number,
-            self._bit(rule.peer) if rule.peer.named else 0,
+            self._peer_mask(rule),
             PROTOCOL_NUMBERS.get(str(rule.protocol), rule.protocol),
             {"icmp": (4,), "icmpv6": (6,)}.get(str(rule.protocol), (4, 6)),
             rule.icmp_type,
@@ -170,20 +207,29 @@ class Rulings:
             rule.stateful,
         )
 
+    def _peer_mask(self, rule: Rule) -> int:
+        if not rule.peer.named:
+            return 0
+        bit = self._bit(rule.peer)
+        return bit if rule.action == "allow" else bit | bit << 1
+
     def _bit(self, peer: Peer) -> int:
+        """Return the bit of a peer's addresses. The next higher bit stands for its link-local traffic."""
         if peer not in self._peers:
             prefixes = Prefixes()
             for text in self._subnets(peer):
                 prefixes.add(text)
-            self._peers[peer] = 1 << len(self._peers), prefixes
+            bit = 1 << 2 * len(self._peers)
+            self._peers[peer] = bit, prefixes
+            if peer.network is not None:
+                self._network_bits[peer.network] |= bit << 1
+            for end in peer_ends(self._topology, peer):
+                interface = self._topology.interface(end)
+                self._interface_bits[end] |= bit << 1 if interface is not None and interface.ip else bit
         return self._peers[peer][0]
 
     def _subnets(self, peer: Peer) -> Iterator[str]:
-        """Yield the remote subnets and IP addresses that an ACL rule matches.
-
-        A rule can also match an interface that has only a MAC address. This module does not simulate that
-        case.
-        """
+        """Yield the remote subnets and IP addresses that an ACL rule matches."""
         topology = self._topology
         if peer.cidr is not None:
             yield peer.cidr

@@ -1,4 +1,4 @@
-"""Which interfaces a change of policy concerns, and which of their UDP streams it ends."""
+"""Which interfaces a change of policy concerns, and which of their connections it ends."""
 
 from __future__ import annotations
 
@@ -66,3 +66,19 @@ def test_what_no_rule_would_let_begin_is_ended() -> None:
 def test_a_peer_known_by_its_mac_leaves_it_to_the_switch() -> None:
     topology = lan(a=[allow(ports=[5], **{"from": {"interface": "c:i"}})])
     assert not list(find_revoked_connections(topology, {1: "a:i"}, [stream(1, 5)]))
+
+
+def test_a_peer_known_by_its_mac_protects_only_the_traffic_of_its_rule() -> None:
+    topology = lan(a=[allow(ports=[5], **{"from": {"interface": "c:i"}})])
+    assert list(find_revoked_connections(topology, {1: "a:i"}, [stream(1, 6)])) == [stream(1, 6)]
+
+
+def test_a_data_connection_is_judged_by_its_control_connection() -> None:
+    topology = lan(a=[allow(ports=[69])])
+    admitted, revoked = (stream(1, 4000)._replace(parent=stream(1, port).original) for port in (69, 70))
+    assert list(find_revoked_connections(topology, {1: "a:i"}, [admitted, revoked])) == [revoked]
+
+
+def test_a_control_connection_that_the_switch_has_blocked_must_still_be_deleted() -> None:
+    control = stream(1, 69, mark=1)._replace(helper="tftp")
+    assert list(find_revoked_connections(lan(a=[allow(ports=[5])]), {1: "a:i"}, [control])) == [control]

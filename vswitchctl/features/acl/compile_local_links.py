@@ -1,0 +1,62 @@
+"""Find the addresses with which filtered interfaces may exchange unicast DHCP despite their ACLs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.endpoints import address_range, host_range, mac_number
+from vswitchctl.compiler.inputs import LAYOUT, TAGS
+from vswitchctl.compiler.switch_ports import switch_ports
+from vswitchctl.features.acl.compile_rules import address_term, remove_covered_terms
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import AddressTerm, LocalLink, SwitchPort
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.queries.routing import networks_of
+
+ANY_IPV4 = AddressTerm(4, 0, 0)
+
+
+@step(switch_ports, compare=True)
+def _filtered_networks(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[str]]:
+    return {
+        bridge: {port.interface.network for port in ports if port.acl and port.interface}
+        for bridge, ports in bridges.items()
+    }
+
+
+@step(LAYOUT, TAGS, _filtered_networks, compare=True)
+def local_links(
+    topology: Topology, tags: Mapping[str, int], filtered: Mapping[str, set[str]]
+) -> dict[str, tuple[LocalLink, ...]]:
+    """Describe each network that has filtered interfaces on a bridge."""
+    names = set[str]().union(*filtered.values())
+    servers = [nic for nic in topology.endpoints().values() if nic.dhcp_server] if names else []
+    links = {}
+    for name in names:
+        neighbours = set(_routed_neighbours(topology, name))
+        addresses = (text for server in servers if server.network in neighbours for text in server.ip)
+        network = topology.networks[name]
+        subnets = remove_covered_terms(address_term(address_range(text)) for text in network.subnets)
+        links[name] = LocalLink(
+            tags[name],
+            Owner(topology.name, f"networks/{name}"),
+            # Without a subnet, nothing tells the addresses on the link from those behind a router.
+            tuple(subnets if any(subnet.family == 4 for subnet in subnets) else (ANY_IPV4, *subnets)),
+            tuple(remove_covered_terms(address_term(host_range(text)) for text in addresses)),
+            mac_number(topology.gateway_mac(name)) if network.gateway else None,
+        )
+    return {bridge: tuple(links[name] for name in sorted(some)) for bridge, some in filtered.items()}
+
+
+def _routed_neighbours(topology: Topology, name: str) -> Iterator[str]:
+    """Yield the other networks whose declared DHCP servers a network may use.
+
+    They share a router with the network, or belong to its tenant, which may route in a VM.
+    """
+    tenant = topology.networks[name].tenant
+    routers = (networks_of(router) for router in topology.routers.values())
+    routed = {other for networks in routers if name in networks for other in networks}
+    for other, network in topology.networks.items():
+        if other != name and (other in routed or network.tenant == tenant):
+            yield other
