@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from openflow_apps.switching.learning import rarp_announcement
 from tests.support.commands import run
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
@@ -227,3 +228,27 @@ def test_connections_go_on_when_the_host_that_translates_them_fails_and_is_back(
         ends = {name: process.communicate("\n", timeout=60)[0].strip() for name, process in running.items()}
         assert set(ends.values()) == {"on"}, ends
     assert max(moved.values()) <= 2, "one way and back"
+
+
+SEND_FRAMES = """
+import socket, sys
+with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sender:
+    for frame in sys.argv[1:]:
+        sender.sendto(bytes.fromhex(frame), (socket.if_nameindex()[-1][1], 0))
+"""
+
+
+def test_nat_soon_works_again_after_another_system_has_announced_its_macs(lab: NatLab) -> None:
+    """A standby host announces them if it misses the heartbeats for a moment."""
+    node = next(name for name in ("red-1", "red-3") if HOSTS[name] != lab.translating())
+
+    def pings() -> bool:
+        return " 0% packet loss" in run(*lab.inside(node, "ping", "-c1", "-W1", OUTSIDE), check=False)
+
+    routers = lab.topology.routers.items()
+    hops = [lab.topology.nat_hop_mac(name, route.via) for name, router in routers for route in router.routes]
+    frames = [rarp_announcement(int(mac.replace(":", ""), 16)).hex() for mac in hops]
+    for _ in range(3):
+        until(pings, "the outside replies", 10)
+        run(*lab.outside(sys.executable, "-c", SEND_FRAMES, *frames))
+    until(pings, "the outside replies", 10)

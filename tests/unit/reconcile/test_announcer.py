@@ -74,10 +74,10 @@ def test_a_gateway_is_announced_three_times_even_if_the_announcer_wakes_early() 
     assert host.announcer.send_due() is None
 
 
-def test_macs_that_never_send_are_refreshed_every_minute() -> None:
+def test_macs_that_never_send_are_refreshed_every_two_seconds_and_addresses_every_minute() -> None:
     host = Host(ActiveGateways(), GATEWAY._replace(macs=(0x020000000002,)))
     host.run_until(130)
-    assert host.send_times == [0, 0, 1, 1, 3, 3, 63, 63, 123, 123]
+    assert host.send_times == sorted([0, 1, 3, 63, 123, 0, *range(1, 130, 2)])
 
 
 def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_active() -> None:
@@ -87,7 +87,7 @@ def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_ac
     resigning.gateways = frozenset()
     for host in (staying, resigning):
         host.run_until(DOUBT_DELAY + 10)
-    assert staying.send_times == pytest.approx([DOUBT_DELAY, DOUBT_DELAY + 1, DOUBT_DELAY + 3])
+    assert staying.send_times == pytest.approx([DOUBT_DELAY + seconds for seconds in (0, 1, 3, 5, 7, 9)])
     assert resigning.send_times == []
 
 

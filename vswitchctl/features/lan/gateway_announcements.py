@@ -4,13 +4,12 @@ A failover changes the gateway's MAC address. The active host therefore sends gr
 advertisements whenever a gateway host appears or disappears.
 
 Some MAC addresses only receive NAT traffic and never send. The host announces them regularly with RARP, so
-that physical switches do not flood their traffic.
+that physical switches send their traffic here.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -32,9 +31,13 @@ REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
 
 REFRESH_INTERVAL: Final = 60.0
+"""The seconds between two announcements of the IP addresses of a gateway that performs NAT."""
+
+MAC_REFRESH_INTERVAL: Final = 2.0
 """The seconds between two announcements of the MAC addresses that NAT uses.
 
-By default, physical switches forget a MAC address after 300 seconds (IEEE 802.1Q, section 8.8.3).
+A standby host that was active for a moment may have drawn these addresses to itself, and this host need not
+have noticed. The advertisements of a VRRP master repair the same damage (RFC 5798 section 2.4).
 """
 
 DOUBT_DELAY: Final = scaled(2.0)
@@ -59,17 +62,12 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
         previous, self._active = self._active, last_pass.desired.answered
         for gateway in self._active - previous:
-            announcement = Announcement(
-                subjects=[gateway],
-                intervals=REPEAT_INTERVALS,
-                is_wanted=partial(self._is_active, gateway),
-                refresh_interval=REFRESH_INTERVAL if gateway.macs else None,
-            )
-            if gateway.is_in_doubt and gateway.macs:
-                yield replace(announcement, subjects=[gateway._replace(macs=())])
-                yield replace(announcement, subjects=[gateway._replace(addresses=())], delay=DOUBT_DELAY)
-            else:
-                yield announcement
+            is_wanted = partial(self._is_active, gateway)
+            refresh_interval = REFRESH_INTERVAL if gateway.macs else None
+            yield Announcement([gateway._replace(macs=())], REPEAT_INTERVALS, is_wanted, refresh_interval)
+            if gateway.macs:
+                delay, macs = DOUBT_DELAY if gateway.is_in_doubt else 0.0, gateway._replace(addresses=())
+                yield Announcement([macs], REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
         return _build_frames
