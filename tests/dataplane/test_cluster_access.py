@@ -128,8 +128,10 @@ def test_a_stolen_certificate_writes_nothing_of_others(site: Site, tmp_path: Pat
             "vswitchctl",
             {"op": "update", "table": "RBAC_Permission", "where": [], "row": {"authorization": ""}},
         ),
-        ("Listener", {"op": "update", "table": "Remote", "where": [], "row": {"role": ""}}),
-        ("Listener", {"op": "insert", "table": "RBAC_Role", "row": {"name": "host"}}),
+        ("vswitchctl", {"op": "mutate", "table": "Applied", "where": [], "mutations": []}),
+        ("vswitchctl", {"op": "insert", "table": "Move", "row": {"topology": "l", "number": 1}}),
+        ("vswitchctl", {"op": "delete", "table": "Applied", "where": [["host", "!=", "thief"]]}),
+        ("_Server", {"op": "delete", "table": "Database", "where": []}),
     ]
     for database, operation in attempts:
         (answer, *_) = json.loads(

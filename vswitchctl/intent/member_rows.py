@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any
 
 from vswitchctl.errors import ApplyError, Conflict
+from vswitchctl.intent.address_quota import AddressQuota
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.member_claims import Claims
 from vswitchctl.intent.member_locks import OwnNotes
@@ -102,6 +103,8 @@ class MembersCommand(IntentCommand):
         self._nics = sorted(nics)
         self._known = known
         self._running = running
+        self.has_quota = False
+        """True if a member's filter enforces the quota of addresses on this host."""
         self.only_locks: Collection[Note] | None = None
         self.missing_locks: list[Note] = []
         """The database locks that this command skipped. A later transaction must acquire them."""
@@ -176,6 +179,8 @@ class MembersCommand(IntentCommand):
                 )
                 rows.avoid(lock for lock in own_notes.locks.values() if lock.host != self._host)
                 rows.reservations = own_notes.reservations
+                if self.has_quota and len(intent[topology].hosts) > 1:
+                    rows.keep_quota(lock for lock in own_notes.locks.values() if lock.host == self._host)
                 desired_rows |= {(nic.domain, nic.mac): rows.row(nic) for nic in nics}
         return desired_rows
 
@@ -273,6 +278,8 @@ class _MemberRowBuilder:
         """
         self._host = host
         self._topology = stored.declared
+        self._stored_rows = reported
+        self._quota: AddressQuota | None = None
         local_nics = {(nic.domain, nic.mac) for nic in nics}
         # Leave out the NICs that were removed from this host, to free their IP addresses and meter IDs.
         self._reported = [
@@ -291,6 +298,10 @@ class _MemberRowBuilder:
         """The addresses that other hosts have locked, by network and domain."""
         self.reservations: Mapping[tuple[str, str], Reservation] = {}
         """The addresses of released NICs, by network and MAC address."""
+
+    def keep_quota(self, own_locks: Iterable[Note]) -> None:
+        """Refuse new addresses beyond this host's quota, or a member would refuse the whole write."""
+        self._quota = AddressQuota(self._host, self._topology, self._stored_rows, own_locks)
 
     def avoid(self, locks: Iterable[Note]) -> None:
         """Exclude the IP addresses and conntrack zones in `locks` from allocation to other VMs."""
@@ -314,6 +325,9 @@ class _MemberRowBuilder:
         )
         former = own_row or next(iter(former_rows), None)
         ip, problem = self._addresses(nic, former)
+        if self._quota is not None and (exceeded := self._quota.take(nic.network, ip.split())):
+            self._network(nic.network).release((nic.domain, nic.mac), ip.split())
+            ip, problem = "", exceeded
         if former is not None:
             zone, meter, since = former.zone, former.meter, former.since
             if own_row is None:

@@ -29,6 +29,9 @@ from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.migrations import Departure, MigrationView
 
+MAX_REASON_LENGTH = 2500
+"""The reason of a status is cut to this many characters, so that its row fits the quota in any encoding."""
+
 
 class ReportStore(IntentClient):
     """The thread-safe base class of `IntentDatabase` that reads and writes the reports of the hosts."""
@@ -40,7 +43,7 @@ class ReportStore(IntentClient):
         topology no longer exists. Raises Forbidden if this host's certificate was issued for another host.
         Also raises Unreachable and ApplyError.
         """
-        values = (generation, Status(status).value, reason)
+        values = (generation, Status(status).value, reason[:MAX_REASON_LENGTH])
         if self.applied().get(topology) == values:
             return
         columns = dict(zip(("generation", "status", "reason"), values, strict=True))
@@ -131,6 +134,7 @@ class ReportStore(IntentClient):
         Raises Unreachable and ApplyError.
         """
         command = MembersCommand(self._replica, self.host, nics, known, running)
+        command.has_quota = self._connection.remote.startswith("ssl:")
         with self._reading():
             done = command.done
         if not done:

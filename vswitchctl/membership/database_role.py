@@ -101,7 +101,7 @@ class DatabaseRole:
         if not retired or not self.is_member:
             return
         with lock_directory(self._settings.run_dir):
-            self._server.gate.stop()
+            self._server.close_gate()
             if "members" in retired:
                 self._server.daemon.stop()
             self._server.start()

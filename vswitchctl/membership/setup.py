@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from vswitchctl import config_file
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.drivers.processes.embedded import Embedded
-from vswitchctl.drivers.processes.intent_server import check_can_listen
+from vswitchctl.drivers.processes.filter_process import listen_at
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.membership.client import request_join
 from vswitchctl.membership.credentials import Credentials, read_if_present
@@ -183,7 +183,7 @@ def _choose_address(settings: Settings, address: str | None, destinations: tuple
     """
     chosen = address or settings.peer_listen or _source_address(destinations)
     settings = settings.model_copy(update={"peer_listen": chosen})
-    check_can_listen(ServerAddress("ssl", configured_location(settings).ip, 0))
+    listen_at(ServerAddress("ssl", configured_location(settings).ip, 0)).close()
     settings.make_directories()
     make_private(settings.pki_dir)
     return settings

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from vswitchctl.drivers.processes.intent_server import check_can_listen
+from vswitchctl.drivers.processes.filter_process import listen_at
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.model.document.ovsdb_addresses import member_address
 
@@ -14,8 +14,8 @@ from vswitchctl.model.document.ovsdb_addresses import member_address
 def test_a_server_may_start_before_its_host_has_the_address() -> None:
     missing = member_address("ssl:192.0.2.99")
     with pytest.raises(UserError, match="Cannot assign requested address"):
-        check_can_listen(missing)
-    check_can_listen(missing, may_come=True)
+        listen_at(missing)
+    listen_at(missing, may_come=True).close()
 
 
 def test_a_port_that_another_program_has_is_refused_in_any_case() -> None:
@@ -23,4 +23,4 @@ def test_a_port_that_another_program_has_is_refused_in_any_case() -> None:
         place = member_address(f"ssl:127.0.0.1:{taken.getsockname()[1]}")
         for may_come in (False, True):
             with pytest.raises(Conflict, match="Address already in use"):
-                check_can_listen(place, may_come=may_come)
+                listen_at(place, may_come=may_come)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import median_low
 from typing import Final
 
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.inventory import HostView
 
@@ -16,6 +17,9 @@ MAX_CLOCK_SKEW: Final = 5.0
 
 Synchronised clocks differ only by milliseconds, but a busy host can be slow to reply.
 """
+
+FILTERED_REPORTS: Final = "0.9.0"
+"""The first release whose members check the reports of the other hosts."""
 
 ID_DIGITS: Final = 4
 """Messages show only this many digits of a database cluster's UUID.
@@ -36,6 +40,24 @@ def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterat
             area="database", check="cluster", level="error", found=text, remedy=SPLIT_REMEDY,
         )  # fmt: skip
     yield from _check_clock_skew(views, asked, answered)
+    yield from _check_unfiltered_members(views)
+
+
+def _check_unfiltered_members(views: Sequence[HostView]) -> Iterator[FindingView]:
+    """Warn of members whose relay lets any host certificate write the reports of other hosts."""
+    members = (view for view in views if view.database and ":" not in view.database)
+    for view in members:
+        if view.version and parse_version(view.version) < parse_version(FILTERED_REPORTS):
+            yield FindingView(
+                area="database",
+                check="cluster",
+                level="warning",
+                found=(
+                    f"member {view.name} runs release {view.version}, so a stolen host certificate can "
+                    "rewrite the reports of other hosts through that member"
+                ),
+                remedy=f"upgrade {view.name} to release {FILTERED_REPORTS} or later",
+            )
 
 
 SPLIT_REMEDY: Final = (

@@ -26,7 +26,7 @@ from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid, wait_exit
-from vswitchctl.drivers.processes.supervisor import Servers
+from vswitchctl.drivers.processes.supervisor import Process, Servers
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.pki.directory import TEXT_KEY_FILE, Directory
 from vswitchctl.settings import UNIX, Settings, answers, make_private
@@ -120,15 +120,15 @@ class Embedded:
         return self._servers("the intent database", self._intent_daemons, self._intent.up)
 
     def _servers(
-        self, name: str, daemons: Callable[[], tuple[OvsDaemon, ...]], start: Callable[[], None]
+        self, name: str, daemons: Callable[[], tuple[Process, ...]], start: Callable[[], None]
     ) -> Servers:
         return Servers(name, daemons, partial(self._start_missing, daemons, start))
 
     def _start_missing(
         self,
-        daemons: Callable[[], tuple[OvsDaemon, ...]],
+        daemons: Callable[[], tuple[Process, ...]],
         start: Callable[[], None],
-        report: Callable[[OvsDaemon], None],
+        report: Callable[[Process], None],
     ) -> None:
         """Start the daemons that are not running.
 
@@ -142,10 +142,10 @@ class Embedded:
             if missing:
                 start()
 
-    def _intent_daemons(self) -> tuple[OvsDaemon, ...]:
-        """Return the ovsdb-server processes that must run for vswitchctl's database.
+    def _intent_daemons(self) -> tuple[Process, ...]:
+        """Return the processes that must run for vswitchctl's database.
 
-        If the database cluster uses TLS, the result includes the OVSDB relay to which other hosts connect.
+        If the database cluster uses TLS, the result includes the OVSDB relay and its filter.
         """
         if not self.serves_intent or self._has_left_managed_cluster:
             return ()
@@ -154,7 +154,11 @@ class Embedded:
         # Ignore an unreadable database file. The error is reported later, when the server starts.
         except (UserError, OSError, subprocess.SubprocessError):
             needs_relay = False
-        return (self._intent.daemon, self._intent.gate) if needs_relay else (self._intent.daemon,)
+        return (
+            (self._intent.daemon, self._intent.gate, self._intent.filter)
+            if needs_relay
+            else (self._intent.daemon,)
+        )
 
     def _ovs_daemons(self) -> tuple[OvsDaemon, ...]:
         return (self._ovsdb, self._vswitchd)

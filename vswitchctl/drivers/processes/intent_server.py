@@ -5,8 +5,7 @@ The server runs either standalone or as a member of a Raft cluster.
 
 from __future__ import annotations
 
-import errno
-import socket
+import subprocess
 from collections.abc import Mapping
 from importlib.resources import files
 from pathlib import Path
@@ -14,13 +13,14 @@ from typing import Any, Final
 
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
-from vswitchctl.drivers.processes.database_access import LISTENER, tls_arguments, write_listener
+from vswitchctl.drivers.processes.database_access import tls_arguments
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
+from vswitchctl.drivers.processes.filter_process import FilterProcess, listen_at
 from vswitchctl.drivers.processes.member_file import find_log_fault, read_member_addresses
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
-from vswitchctl.errors import Conflict, Unreachable, UserError
+from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import PREFIX, UNIX, Settings
@@ -56,6 +56,8 @@ class IntentServer:
         self._pki, self._port, self._host = settings.pki_dir, settings.intent_port, settings.host
         self._members = Directory(self._pki).members
         self.socket = self._run / "intent.sock"
+        self._relay_socket = self._run / "intent-gate.sock"
+        self.filter = FilterProcess(self._run, self._state)
         self.file = self._state / "intent.db"
 
     @property
@@ -85,10 +87,9 @@ class IntentServer:
 
     @property
     def gate(self) -> OvsDaemon:
-        """Return the OVSDB relay (ovsdb(7)), through which hosts outside the Raft cluster connect.
+        """Return the OVSDB relay (ovsdb(7)), which serves the hosts outside the Raft cluster.
 
-        The relay lets each host write only its own rows. It is a separate process because ovsdb-server trusts
-        only one CA, and clients use a different CA than the cluster members.
+        The hosts reach it through `filter`, which lets each host write only its own rows.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -115,11 +116,12 @@ class IntentServer:
         Raises UserError and Conflict.
         """
         if self.daemon.pid is None or str(address) != self.address():
-            check_can_listen(address)
+            listen_at(address).close()
         if address.protocol == "ssl":
             Identity(self._pki).check()
             if self.gate.pid is None:
-                check_can_listen(address._replace(port=self._port))
+                self.filter.stop()
+                listen_at(address._replace(port=self._port)).close()
             self._check_membership(first)
 
     def _check_membership(self, first: bool) -> None:
@@ -201,21 +203,30 @@ class IntentServer:
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
-        """Start the OVSDB relay for other hosts, if the database cluster uses TLS.
+        """Start the OVSDB relay and its filter for other hosts, if the database cluster uses TLS.
 
-        Call `upgrade_schema` first, because access control needs the current schema. Raises Conflict if the
-        TCP port is in use, and UserError on other failures.
+        Raises Conflict if the TCP port is in use, and UserError on other failures.
         """
         address = self.address()
-        if not address.startswith("ssl:") or self.gate.pid is not None:
+        if not address.startswith("ssl:") or (self.gate.pid is not None and self.filter.is_current):
             return
-        relay_address = member_address(address)._replace(port=self._port)
-        check_can_listen(relay_address, may_come=True)
-        listener = self._run / "intent-gate.db"
-        write_listener(listener, f"pssl:{relay_address.port}:{relay_address.host}")
-        relay = f"relay:{DATABASE}:{self.remote}"
-        options = tls_arguments(self._pki)
-        self._ovsdb_server("intent-gate", f"--remote={LISTENER}", *options, relay, str(listener)).start()
+        Identity(self._pki).context()
+        self.close_gate()  # The relay of a release before 0.9.0 listens on the filter's port itself.
+        arguments = f"--remote=punix:{self._relay_socket}", f"relay:{DATABASE}:{self.remote}"
+        start_database(self._ovsdb_server("intent-gate", *arguments), self._relay_socket)
+        try:
+            place = member_address(address)._replace(port=self._port)
+            self.filter.start(place, self._relay_socket, self.gate.pid or 0, self._pki)
+        except (UserError, OSError, subprocess.SubprocessError):
+            self.close_gate()
+            raise
+
+    def close_gate(self) -> None:
+        """Stop the OVSDB relay and its filter. Raises UserError if a process does not exit."""
+        self.filter.stop()
+        self.gate.stop()
+        for path in (self._relay_socket, self._run / "intent-gate.db"):
+            path.unlink(missing_ok=True)
 
     def address(self) -> str:
         """Return this host's listening address for Raft, or '' if the database is not clustered."""
@@ -238,14 +249,13 @@ class IntentServer:
 
     def down(self) -> None:
         """Stop the OVSDB relay and the database server. Raises UserError if a process does not exit."""
-        self.gate.stop()
+        self.close_gate()
         self.daemon.stop()
-        for path in (self.socket, self._run / "intent-gate.db"):
-            path.unlink(missing_ok=True)
+        self.socket.unlink(missing_ok=True)
 
     def purge(self) -> None:
         """Delete the database file, its backup copies and the server logs."""
-        for daemon in (self.daemon, self.gate):
+        for daemon in (self.daemon, self.gate, self.filter):
             daemon.log.unlink(missing_ok=True)
         for path in (*self._state.glob(f"{self.file.name}*"), *self._state.glob(f".{self.file.name}*~lock~")):
             path.unlink()
@@ -301,25 +311,3 @@ class IntentServer:
         except Unreachable:
             (result,) = send_request(*request)
         return "error" not in result
-
-
-def check_can_listen(address: ServerAddress, *, may_come: bool = False) -> None:
-    """Raise UserError or Conflict if a server cannot listen at `address`.
-
-    Pass `may_come=True` to accept an IP address that the host does not have yet, for example during boot.
-    This is safe, because ovsdb-server keeps trying to bind the address (reconfigure_remotes in
-    ovsdb/ovsdb-server.c, raft_run in ovsdb/raft.c).
-    """
-    family = socket.AF_INET6 if address.address.version == 6 else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as listener:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            listener.bind((str(address.address), address.port))
-        except OSError as error:
-            if may_come and error.errno == errno.EADDRNOTAVAIL:
-                return
-            error_class = Conflict if error.errno == errno.EADDRINUSE else UserError
-            raise error_class(
-                f"this host cannot listen at {address}: {error.strerror}",
-                "specify an IP address of this host and a free port",
-            ) from error

@@ -13,9 +13,9 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from typing import NamedTuple
+from pathlib import Path
+from typing import NamedTuple, Protocol
 
-from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon
 from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
@@ -29,6 +29,17 @@ RECHECK_INTERVAL = 0.1
 """This pause prevents a busy loop if a process is running but cannot be watched."""
 
 
+class Process(Protocol):
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def log(self) -> Path: ...
+
+    @property
+    def pid(self) -> int | None: ...
+
+
 class Servers(NamedTuple):
     """A group of processes that are supervised together, such as ovsdb-server and ovs-vswitchd.
 
@@ -38,8 +49,8 @@ class Servers(NamedTuple):
     """
 
     name: str
-    daemons: Callable[[], tuple[OvsDaemon, ...]]
-    start: Callable[[Callable[[OvsDaemon], None]], None]
+    daemons: Callable[[], tuple[Process, ...]]
+    start: Callable[[Callable[[Process], None]], None]
 
 
 class Supervisor:
@@ -102,7 +113,7 @@ class Supervisor:
                 self._record_restart(daemon)
         return "", frozenset()
 
-    def _record_restart(self, daemon: OvsDaemon) -> None:
+    def _record_restart(self, daemon: Process) -> None:
         self._restart_count += 1
         LOG.warning("vswitchctl restarted process %s, because the process was no longer running", daemon.name)
         self._log.add(daemon.name, daemon.log)

@@ -1,0 +1,145 @@
+"""Decide whether a host that is not a member may run a transaction on the intent database.
+
+The rules look at the text of a transaction. The access control of ovsdb-server cannot do this job, because a
+relay checks the rows that match in its own copy, and the member then applies the transaction to other rows.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
+from vswitchctl.model.state.host_quota import find_exceeded_quota
+
+Operation = dict[str, Any]
+Row = dict[str, Any]
+Select = Callable[[str, list[list[str]], Sequence[str]], Awaitable[list[Row]]]
+"""Reads rows from the database, given a table, the conditions and the columns."""
+
+PERMISSION_ERROR: Final = "permission error"
+"""The error with which ovsdb-server refuses an operation (RBAC in ovsdb-server(1))."""
+
+QUOTA_ERROR: Final = "resources exhausted"
+"""The error of RFC 7047 section 4.1.3 for a transaction that needs more than the server allows."""
+
+READS: Final = frozenset({"select", "wait", "comment", "abort"})
+
+
+class Quota(NamedTuple):
+    rows: int
+    row_bytes: int
+
+
+QUOTAS: Final = {
+    "Host": Quota(4, 1024),
+    "Tunnel_Key": Quota(4, 1024),
+    "Applied": Quota(2048, 32_768),
+    "Failed_Tunnel": Quota(16_384, 1024),
+    "Move": Quota(16_384, 1024),
+    "Arrival": Quota(4096, 1024),
+    "Member": Quota(32_768, 4096),
+    "Migration": Quota(256, 65_536),
+    "Departure": Quota(1024, 1024),
+}
+"""What one host may store in each table. A NIC needs about seven rows of table Member, with its locks."""
+
+
+class Refused(Exception):
+    """Raised with the OVSDB error and its details if a transaction is not allowed."""
+
+
+def is_read_only(operations: Iterable[object]) -> bool:
+    return all(
+        isinstance(one, dict) and isinstance(one.get("op"), str) and one["op"] in READS for one in operations
+    )
+
+
+def confine(host: str, operations: Iterable[object]) -> list[Operation]:
+    """Return a transaction that can change only the rows of `host`, or raise Refused."""
+    return [_confine(host, operation) for operation in operations]
+
+
+def _confine(host: str, operation: object) -> Operation:
+    if not isinstance(operation, dict):
+        raise Refused(PERMISSION_ERROR, "an operation must be an object")
+    kind, table = str(operation.get("op")), str(operation.get("table"))
+    # A transaction that waits would run after the quotas were checked.
+    if kind in READS and (kind != "wait" or operation.get("timeout") == 0):
+        return operation
+    owner, row, where = HOST_MAY_WRITE.get(table), operation.get("row"), operation.get("where")
+    if host and owner and kind == "insert" and isinstance(row, dict) and row.get(owner) == host:
+        if len(json.dumps(row)) > (limit := QUOTAS[table].row_bytes):
+            raise Refused(QUOTA_ERROR, f"a row of table {table} may have at most {limit} bytes")
+        # A string column also accepts ["set", [TEXT]], which the quota of addresses would overlook.
+        if all(isinstance(value, str | int) for value in row.values()):
+            return operation
+    if host and owner and kind == "delete" and isinstance(where, list):
+        is_own = [owner, "==", host]
+        if is_own in where:
+            return operation
+        if len(where) == 1 and isinstance(where[0], list) and where[0][:2] == ["_uuid", "=="]:
+            return {**operation, "where": [*where, is_own]}
+    raise Refused(PERMISSION_ERROR, f"host '{host}' may only insert and delete its own reports")
+
+
+async def check_quotas(host: str, operations: Sequence[Operation], select: Select) -> None:
+    """Raise Refused if a confined transaction would give a host too many rows or addresses."""
+    inserted = defaultdict[str, list[Row]](list)
+    for operation in operations:
+        if operation["op"] == "insert":
+            inserted[operation["table"]].append(operation["row"])
+    for table, rows in inserted.items():
+        columns = ("_uuid", "topology", "network", "ip", "domain") if table == "Member" else ("_uuid",)
+        own = await select(table, [[HOST_MAY_WRITE[table], "==", host]], columns)
+        if len(own) + len(rows) > (limit := QUOTAS[table].rows):
+            raise Refused(QUOTA_ERROR, f"host '{host}' may have at most {limit} rows in table {table}")
+        if table == "Member":
+            await _check_addresses(host, own, rows, select)
+
+
+async def _check_addresses(host: str, own: Iterable[Row], inserted: Iterable[Row], select: Select) -> None:
+    """Refuse new addresses beyond the quota. An address that is in use already is never refused."""
+    held = _group_addresses(own)
+    for (topology, name), addresses in _group_addresses(inserted).items():
+        kept = held[topology, name]
+        scope = [["scope", "==", topology]]
+        for network in await select("Network", [*scope, ["name", "==", name]], ("subnets", "range")):
+            keys = _as_list(network["subnets"]), _as_list(network["range"])
+            if not find_exceeded_quota(*keys, kept, addresses - kept):
+                continue
+            where = [["topology", "==", topology], ["network", "==", name], ["host", "!=", host]]
+            elsewhere = _group_addresses(await select("Member", where, ("topology", "network", "ip")))[
+                topology, name
+            ]
+            reason = find_exceeded_quota(*keys, kept - elsewhere, addresses - kept - elsewhere)
+            if reason and len(await select("Topology_Host", scope, ("name",))) > 1:
+                raise Refused(QUOTA_ERROR, reason)
+
+
+def _group_addresses(rows: Iterable[Row]) -> defaultdict[tuple[str, str], set[str]]:
+    groups = defaultdict[tuple[str, str], set[str]](set)
+    for row in rows:
+        for network, address in _addresses_of(row):
+            groups[str(row.get("topology", "")), network].add(address.partition("/")[0])
+    return groups
+
+
+def _addresses_of(row: Row) -> Iterator[tuple[str, str]]:
+    """Yield (network, address) for a NIC or a lock, whose rows `intent/member_notes.py` describes."""
+    if network := str(row.get("network", "")):
+        yield from ((network, address) for address in str(row.get("ip", "")).split())
+        return
+    subject = str(row.get("domain", "")).removeprefix(f"{row.get('topology', '')} ")
+    match subject.split(" "):
+        case ["address", network, address]:
+            yield network, address
+
+
+def _as_list(value: Any) -> list[str]:
+    """Decode the strings of a set, or the values of a map (RFC 7047 section 5.1)."""
+    if not isinstance(value, list):
+        return [value]
+    return [text for _, text in value[1]] if value[0] == "map" else list(value[1])

@@ -1,0 +1,41 @@
+"""Count the addresses that this host assigns to its VMs against its quota."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from vswitchctl.intent.member_notes import ADDRESS, Note
+from vswitchctl.model.state.host_quota import find_exceeded_quota
+from vswitchctl.model.state.members import Member
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, strip_prefix_length
+
+
+class AddressQuota:
+    """The addresses of one topology that a host uses or has locked, by network."""
+
+    def __init__(self, host: str, topology: Topology, rows: Iterable[Member], locks: Iterable[Note]) -> None:
+        self._networks = topology.networks
+        self._own, self._elsewhere = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
+        for row in rows:
+            addresses = self._own if row.host == host else self._elsewhere
+            addresses[row.network].update(map(strip_prefix_length, row.ip.split()))
+        for lock in locks:
+            kind, *values = lock.subject.split(" ")
+            if kind == ADDRESS and len(values) == 2:
+                self._own[values[0]].add(values[1])
+
+    def take(self, name: str, addresses: Iterable[str]) -> str:
+        """Count the addresses of a NIC, or return why it may not have them. Those in use always pass."""
+        own, elsewhere, network = self._own[name], self._elsewhere[name], self._networks.get(name)
+        new = set(map(strip_prefix_length, addresses)) - own - elsewhere
+        if (
+            new
+            and network
+            and (reason := find_exceeded_quota(network.subnets, network.range, own - elsewhere, new))
+        ):
+            remedy = "start the VM on another host, or add addresses"
+            return f"{NO_ADDRESS_LEFT} for this host, because {reason}; {remedy}"
+        own.update(new)
+        return ""
