@@ -13,7 +13,8 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Why
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.verdicts import Why
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, explain_verdict
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.probe import observe
 from vswitchctl.diagnostics.verification.probe_traffic import (
     ProbeReplies,
@@ -14,6 +14,7 @@ from vswitchctl.diagnostics.verification.probe_traffic import (
     probe_traffic,
 )
 from vswitchctl.diagnostics.verification.sample import SampledPacket, choose_sample
+from vswitchctl.diagnostics.verification.verdicts import Verdict, explain_verdict
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import HOME, placement

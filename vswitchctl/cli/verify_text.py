@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
-from vswitchctl.diagnostics.verification.expected_matrix import Why
+from vswitchctl.diagnostics.verification.verdicts import Why
 from vswitchctl.plurals import counted
+from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.verify import (
@@ -137,7 +139,7 @@ def _cell_symbol(
     if cell is None:
         return NONE
     reaches = [cell.reaches[number] for number in _relevant_traffic(view, cell)]
-    return ALL if reaches and all(reaches) else SOME if any(reaches) else NONE
+    return ALL if reaches and all(reaches) else SOME if any(reaches) or _by_other_ways(view, cell) else NONE
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
@@ -146,8 +148,19 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
     IP traffic is chosen if it can be traced. Otherwise, non-IP traffic is chosen. The result is a list of
     indexes into `view.traffic`.
     """
-    traceable = [index for index, why in enumerate(cell.why) if why != ADDRESS]
+    traceable = [
+        index for index, why in enumerate(cell.why) if why != ADDRESS and not view.traffic[index].way
+    ]
     return [index for index in traceable if view.traffic[index].version] or traceable
+
+
+def _by_other_ways(view: VerifyView, cell: CellView) -> list[int]:
+    """Return the indexes of the traffic that passes by another way, but not between the primary addresses."""
+    return [
+        index
+        for index, kind in enumerate(view.traffic)
+        if kind.way and cell.reaches[index] and not any(cell.reaches[twin] for twin in kind.direct)
+    ]
 
 
 def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
@@ -159,10 +172,11 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
         numbers = _relevant_traffic(view, cell)
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
-        if not stopped or not (passing or any(cell.why[number] in BY_RULES for number in stopped)):
+        others = _by_other_ways(view, cell)
+        if not stopped or not (passing or others or any(cell.why[number] in BY_RULES for number in stopped)):
             continue
         a, b = (_group_label(view.groups[number].members) for number in (cell.source, cell.to))
-        yield f"{a} → {b}: {_format_traffic(view.traffic, passing) or 'nothing'}"
+        yield f"{a} → {b}: {_format_traffic(view.traffic, [*passing, *others]) or 'nothing'}"
         reasons: dict[str, list[int]] = {}
         for number in stopped:
             line = f" ({cell.sources[number]})" if cell.sources[number] else ""
@@ -176,14 +190,19 @@ def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> s
 
     The suffix '(IPv4)' means that IPv6 was checked too, but is not in the list.
     """
-    versions: dict[str, list[int]] = {}
-    for number in numbers:
-        versions.setdefault(traffic[number].name, []).append(traffic[number].version)
-    totals = {kind.name: sum(other.name == kind.name for other in traffic) for kind in traffic}
-    return ", ".join(
-        name if len(present) == totals[name] else f"{name} (IPv{present[0]})"
-        for name, present in versions.items()
-    )
+    parts = []
+    for way in Way:
+        versions: dict[str, list[int]] = {}
+        for kind in (traffic[number] for number in numbers if traffic[number].way == way):
+            versions.setdefault(kind.name, []).append(kind.version)
+        totals = Counter(kind.name for kind in traffic if kind.way == way)
+        names = ", ".join(
+            name if len(present) == totals[name] else f"{name} (IPv{present[0]})"
+            for name, present in versions.items()
+        )
+        if names:
+            parts.append(f"{names} {WAY_WORDS[way]}" if way else names)
+    return "; ".join(parts)
 
 
 def _print_lines(lines: Iterable[str]) -> None:

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.traffic import HostTraffic, ReachabilityView
-from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes
+from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways
 
 MAX_MATRIX_GROUPS = 100
 """A reachability matrix has at most this many rows. The work grows with the square of this number."""
@@ -67,4 +67,5 @@ def _list_all_classes(topology: Topology) -> tuple[Traffic, ...]:
     """
     classes = list_traffic_classes(topology)
     versions = sorted({traffic.version for traffic in classes} - {0})
-    return (*classes, *(Traffic("other protocols", version, EXPERIMENTAL_PROTOCOL) for version in versions))
+    others = (Traffic("other protocols", version, EXPERIMENTAL_PROTOCOL) for version in versions)
+    return with_other_ways((*classes, *others), topology)

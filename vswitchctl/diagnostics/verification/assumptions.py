@@ -107,6 +107,31 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
         sorted({f"interfaces/{source.mirror.to}" for source in list_declared_mirrors(topology)}),
     )
     yield (
+        "sflow",
+        "These sFlow collectors are trusted with samples of the packets of all tenants: {}.",
+        [f"collectors/{collector}" for collector in topology.sflow.collectors] if topology.sflow else [],
+    )
+    yield (
+        "dhcp-without-subnet",
+        (
+            "ACLs do not block DHCP messages from or to any IPv4 address in these networks, because they "
+            "declare no IPv4 subnet that would identify the local link: {}."
+        ),
+        [
+            f"networks/{name}"
+            for name in dict.fromkeys(nic.network for nic in topology.endpoints().values() if nic.acls)
+            if all(":" in subnet for subnet in topology.networks[name].subnets)
+        ],
+    )
+    yield (
+        "nic-without-daemon",
+        (
+            "A NIC that is added to a running VM while the daemon is stopped can reach the host until the "
+            "daemon is back. It is assumed that this has not happened in these networks: {}."
+        ),
+        [f"networks/{name}" for name, network in topology.networks.items() if network.libvirt],
+    )
+    yield (
         "dns",
         (
             "Endpoints can send DNS queries even if an ACL denies all outbound traffic. This exception "
@@ -132,7 +157,10 @@ def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[s
     interfaces = topology.endpoints().items()
     yield (
         "port-security",
-        "These interfaces have no port security, and are trusted not to forge source addresses: {}.",
+        (
+            "These interfaces have no port security. They count as having every source IP address, but are "
+            "trusted not to forge MAC addresses: {}."
+        ),
         [f"interfaces/{end}" for end, interface in interfaces if not interface.port_security],
     )
     yield (

@@ -8,26 +8,23 @@ endpoints in 20 groups need 400 evaluations instead of a million.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from enum import StrEnum
 from functools import cached_property
-from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.endpoints import (
-    Address,
     PlacedEndpoint,
-    RoutingTable,
-    Subnet,
     placed_endpoints,
-    routing_tables,
 )
+from vswitchctl.diagnostics.verification.other_ways import Attempt, OtherWays
 from vswitchctl.diagnostics.verification.outside import map_nat_addresses
+from vswitchctl.diagnostics.verification.paths import Paths
+from vswitchctl.diagnostics.verification.verdicts import Verdict, Why, of_reply
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, Prefixes, Ruling, Rulings
-from vswitchctl.topology.queries.routing import outer_routes
-from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, list_traffic_classes
+from vswitchctl.topology.queries.acl_verdicts import Prefixes, Ruling, Rulings
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, Way, list_traffic_classes
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -36,42 +33,6 @@ DHCP_PORTS = {4: (67, 68), 6: (547, 546)}
 
 Port security uses these ports to drop the packets of rogue DHCP servers.
 """
-
-
-class Why(StrEnum):
-    """The reason why a packet is expected to be delivered or dropped.
-
-    `REACHES` means that the packet is delivered. All other values are reasons for a drop.
-    """
-
-    REACHES = "reaches"
-    RULE = "rule"
-    NO_RULE = "no-rule"
-    ADDRESS = "address"
-    ROUTE = "route"
-    NEXT_HOP = "next-hop"
-    TENANT = "tenant"
-    NETWORK = "network"
-    ROUTER = "router"
-    CUT = "cut"
-    SECURITY = "security"
-
-
-class Verdict(NamedTuple):
-    """A prediction of whether a packet and its reply pass between two endpoints.
-
-    - `entity` names the responsible ACL or router, such as 'acls/web'.
-    - `rule` is the number of the matching ACL rule, or 0 if there is none.
-    - `back` is true if only the reply is dropped.
-    - `at_source` is true if the drop happens at the endpoint that opens the connection.
-    """
-
-    reaches: bool
-    why: Why
-    entity: str = ""
-    rule: int = 0
-    back: bool = False
-    at_source: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,12 +59,7 @@ class ExpectedMatrix:
         self.topology = topology
         self.traffic = list_traffic_classes(topology) if traffic is None else tuple(traffic)
         self._rulings = Rulings(topology)
-        self._routers = routing_tables(topology)
-        self._router_of = {
-            network: self._routers[name]
-            for name, router in topology.routers.items()
-            for network in router.networks
-        }
+        self.paths = Paths(topology)
         self.endpoints: Mapping[str, PlacedEndpoint] = {
             placed.end: placed for placed in placed_endpoints(topology)
         }
@@ -112,16 +68,13 @@ class ExpectedMatrix:
             for placed in self.endpoints.values()
         }
         self._outside = map_nat_addresses(topology)
-        self._outer_subnets = {
-            name: [Subnet.of(str(prefix)) for prefix in outer_routes(topology, router)]
-            for name, router in topology.routers.items()
-        }
+        self._other_ways = OtherWays(topology, self.traffic, self._rulings, self.paths, self._outside)
         self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
 
     @cached_property
     def classes(self) -> tuple[EndpointClass, ...]:
         members_by_key: dict[object, list[PlacedEndpoint]] = {}
-        prefixes = self._prefixes()
+        prefixes = self.paths.prefixes(self.endpoints.values())
         for endpoint in self.endpoints.values():
             members_by_key.setdefault(self._key(endpoint, prefixes), []).append(endpoint)
         return tuple(EndpointClass(tuple(members)) for members in members_by_key.values())
@@ -132,24 +85,6 @@ class ExpectedMatrix:
         return {
             endpoint.end: number for number, group in enumerate(self.classes) for endpoint in group.members
         }
-
-    def _prefixes(self) -> Prefixes:
-        """Return all prefixes that affect routing: the destination subnets and the next-hop addresses."""
-        prefixes = Prefixes()
-        routes = {route for endpoint in self.endpoints.values() for route in endpoint.routes}
-        subnets = {route.to for route in routes}
-        subnets |= {router_route.to for router in self._routers.values() for router_route in router.ways}
-        subnets.update(*self._outer_subnets.values())
-        hops = {route.via for route in routes if route.via is not None}
-        hops |= {
-            router_route.via
-            for router in self._routers.values()
-            for router_route in router.ways
-            if router_route.via is not None
-        }
-        for version, first, length in {*subnets, *((v, number, ADDRESS_BITS[v]) for v, number in hops)}:
-            prefixes.put(version, first, length)
-        return prefixes
 
     def _key(self, endpoint: PlacedEndpoint, prefixes: Prefixes) -> object:
         all_prefixes = frozenset(
@@ -162,6 +97,7 @@ class ExpectedMatrix:
             endpoint.network, endpoint.part, endpoint.entries, endpoint.acls, endpoint.routes,
             endpoint.checked, endpoint.dhcp_server, all_prefixes, primary_prefixes,
             tuple(sorted(self._peer_bits[endpoint.end].items())), self._nat_identity(endpoint),
+            self._other_ways.key(endpoint),
         )  # fmt: skip
 
     def _nat_identity(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
@@ -225,136 +161,86 @@ class ExpectedMatrix:
 
     def by_gateway(self, source: str, to: str, version: int) -> bool:
         """Check whether the source uses its network's gateway as the next hop to the destination."""
-        a, b = self.endpoints[source], self.endpoints[to]
-        hop = _next_hop(a, (version, b.addresses[version]))
-        router = self._router_of.get(a.network)
-        return router is not None and hop in router.gateways and self.has_gateway(a.network, version)
+        return self.paths.by_gateway(self.endpoints[source], (version, self.endpoints[to].addresses[version]))
 
-    def has_gateway(self, network: str, version: int) -> bool:
-        """Check whether a router accepts packets of this IP version from the network."""
-        router = self._router_of.get(network)
-        return router is not None and (network, version) in router.entered
+    def attempt(self, source: str, to: str, traffic: Traffic) -> Attempt:
+        """Return the addresses of the packet that the verdict on a pair is about.
+
+        Raise LookupError if the verdict says that the endpoints have no such addresses.
+        """
+        a, b = self.endpoints[source], self.endpoints[to]
+        attempts = list(self._attempts(a, b, traffic))
+        return next((one for one in attempts if self._evaluate(a, b, traffic, one).reaches), attempts[0])
+
+    @cached_property
+    def direct_twins(self) -> tuple[tuple[int, ...], ...]:
+        """Return for each kind of traffic the indexes of the direct kinds that have the same name."""
+        direct = defaultdict[str, list[int]](list)
+        for index, kind in enumerate(self.traffic):
+            if kind.way is Way.DIRECT:
+                direct[kind.name].append(index)
+        return tuple(tuple(direct[kind.name]) if kind.way else () for kind in self.traffic)
 
     def _pair(self, a: PlacedEndpoint, b: PlacedEndpoint) -> tuple[Verdict, ...]:
-        paths = {v: self._ways(a, b, v) for v in {traffic.version for traffic in self.traffic}}
-        return tuple(paths[traffic.version] or self._evaluate_acls(a, b, traffic) for traffic in self.traffic)
+        # The ports matter only for port forwards, so most kinds of traffic share their addresses.
+        shared = {(kind.way, kind.version): kind for kind in self.traffic if kind.way is not Way.NAT}
+        attempts = {key: list(self._attempts(a, b, kind)) for key, kind in shared.items()}
+        verdicts = []
+        for kind in self.traffic:
+            tried = self._attempts(a, b, kind) if kind.way is Way.NAT else attempts[kind.way, kind.version]
+            found = [self._evaluate(a, b, kind, attempt) for attempt in tried] or [
+                Verdict(False, Why.ADDRESS)
+            ]
+            verdicts.append(next((verdict for verdict in found if verdict.reaches), found[0]))
+        return tuple(verdicts)
 
-    def _ways(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Check that two endpoints have a path in both directions. Return the failure, or None."""
-        if not version:
-            return self._check_layer2_path(a, b)
-        if version not in a.addresses or version not in b.addresses:
-            return Verdict(False, Why.ADDRESS)
-        if version == 4 and self.leaves(a.end, b.end):
-            return self._check_nat_path(a, b)
-        forward = self._check_path(a, b, version)
-        if forward is not None:
-            return forward
-        reverse = self._check_path(b, a, version)
-        return None if reverse is None else reverse._replace(back=True, at_source=not reverse.at_source)
+    def _attempts(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Iterator[Attempt]:
+        """Yield each combination of addresses with which `a` can try to send this traffic to `b`."""
+        version = traffic.version
+        if traffic.way:
+            yield from self._other_ways.attempts(a, b, traffic)
+        elif not version:
+            yield Attempt((0, 0), (0, 0), 0, 0, self.paths.check_layer2(a, b), has_reply=False)
+        elif version in a.addresses and version in b.addresses:
+            source, target = (version, a.addresses[version]), (version, b.addresses[version])
+            source_bits, target_bits = (self._peer_bits[one.end][version] for one in (a, b))
+            if version == 4 and self.leaves(a.end, b.end):
+                # The reply needs no route, because it goes to a NAT address in the network of `b`.
+                source_bits, failure = self._nat_identity(a)[1], self.paths.check_nat(a, target)
+            else:
+                failure = self.paths.check_routes(a, b, version) or of_reply(
+                    self.paths.check_routes(b, a, version)
+                )
+            yield Attempt(source, target, source_bits, target_bits, failure)
 
-    def _check_nat_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
-        """Return why endpoint `a` has no route through NAT to endpoint `b`, or None if it has a route.
-
-        The return path is not checked, because `b` replies to a NAT address in its own network.
-        """
-        router = self._router_of[a.network]
-        hop = _next_hop(a, (4, b.addresses[4]))
-        if hop is None:
-            return Verdict(False, Why.ROUTE, at_source=True)
-        if hop not in router.gateways:
-            return Verdict(False, Why.NEXT_HOP, at_source=True)
-        routes = self.topology.routers[router.name].routes
-        prefixes = (*self._outer_subnets[router.name], *(Subnet.of(route.to) for route in routes))
-        has_route = any(prefix.holds((4, b.addresses[4])) for prefix in prefixes)
-        return None if has_route else Verdict(False, Why.ROUTER, f"routers/{router.name}")
-
-    def _check_layer2_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
-        if a.network != b.network:
-            return self._isolation_verdict(a, b)
-        return None if a.part == b.part and a.part >= 0 else Verdict(False, Why.CUT)
-
-    def _isolation_verdict(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict:
-        return Verdict(False, Why.NETWORK if a.tenant == b.tenant else Why.TENANT)
-
-    def _check_path(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Check the one-way path from endpoint `a` to endpoint `b`. Return the failure, or None."""
-        address = version, b.addresses[version]
-        router = self._router_of.get(a.network)
-        same_router = router is not None and router is self._router_of.get(b.network)
-        if a.network != b.network and not same_router:
-            return self._isolation_verdict(a, b)
-        hop = _next_hop(a, address)
-        if hop is None:
-            return Verdict(False, Why.ROUTE, at_source=True)
-        if router is not None and hop in router.gateways and self.has_gateway(a.network, version):
-            return self._routed(router, a, b, address)
-        if a.network != b.network and hop == address:
-            return self._isolation_verdict(a, b)
-        if a.network != b.network or hop not in b.all:
-            return Verdict(False, Why.NEXT_HOP, at_source=True)
-        return None if a.part == b.part and a.part >= 0 else Verdict(False, Why.CUT)
-
-    def _routed(
-        self, router: RoutingTable, a: PlacedEndpoint, b: PlacedEndpoint, address: tuple[int, int]
-    ) -> Verdict | None:
-        matching_routes = [route for route in router.ways if route.to.holds(address)]
-        no_route = Verdict(False, Why.ROUTER, f"routers/{router.name}")
-        if not matching_routes or a.part < 0:
-            return no_route if a.part >= 0 else Verdict(False, Why.CUT)
-        best = max(matching_routes, key=lambda route: route.to.length)
-        hop = address if best.via is None else best.via
-        if best.network != b.network or hop not in b.all:
-            return no_route
-        return None if (b.network, b.part) in a.entries else Verdict(False, Why.CUT)
-
-    def _evaluate_acls(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict:
+    def _evaluate(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic, attempt: Attempt) -> Verdict:
         """Evaluate the ACLs of both endpoints for a packet and for its reply.
 
         If the traffic is allowed, the result names the last ACL rule that allowed the packet.
         """
-        if dhcp_verdict := _check_rogue_dhcp(a, b, traffic):
-            return dhcp_verdict
-        rulings, version = self._rulings, traffic.version
-        source_bits, target_bits = (
-            self._peer_bits[a.end].get(version, 0),
-            self._peer_bits[b.end].get(version, 0),
-        )
-        if version == 4 and self.leaves(a.end, b.end):
-            source_bits = self._nat_identity(a)[1]
-        outbound = rulings.opens(a.acls, traffic, inward=False, peer=target_bits)
+        sent, received = attempt.ports or (traffic, traffic)
+        if failure := attempt.failure or _check_rogue_dhcp(a, b, received):
+            return failure
+        rulings, source_bits, target_bits = self._rulings, attempt.source_bits, attempt.target_bits
+        outbound = rulings.opens(a.acls, sent, inward=False, peer=target_bits)
         if not outbound.passes:
             return _denial_verdict(outbound, at_source=True)
-        inbound = rulings.opens(b.acls, traffic, inward=True, peer=source_bits)
+        inbound = rulings.opens(b.acls, received, inward=True, peer=source_bits)
         if not inbound.passes:
             return _denial_verdict(inbound)
         last = inbound if inbound.rule else outbound
         allowed = Verdict(True, Why.REACHES, f"acls/{last.acl}" if last.rule else "", last.rule)
-        if not version:
+        if not attempt.has_reply:
             return allowed
         reply_outbound = rulings.answers(
-            b.acls, traffic, inward=False, peer=source_bits, tracked=inbound.tracked
+            b.acls, received, inward=False, peer=source_bits, tracked=inbound.tracked
         )
         if not reply_outbound.passes:
             return _denial_verdict(reply_outbound, is_reply=True)
-        reply_inbound = rulings.answers(
-            a.acls, traffic, inward=True, peer=target_bits, tracked=outbound.tracked
-        )
+        reply_inbound = rulings.answers(a.acls, sent, inward=True, peer=target_bits, tracked=outbound.tracked)
         return (
             allowed if reply_inbound.passes else _denial_verdict(reply_inbound, is_reply=True, at_source=True)
         )
-
-
-def _next_hop(a: PlacedEndpoint, address: Address) -> Address | None:
-    """Look up an address in an endpoint's routing table, and return the next hop or None.
-
-    For a directly connected destination, the result is the address itself.
-    """
-    matching_routes = [route for route in a.routes if route.to.holds(address)]
-    if not matching_routes:
-        return None
-    best = max(matching_routes, key=lambda route: (route.to.length, route.via is None))
-    return best.via or address
 
 
 def _denial_verdict(ruling: Ruling, *, is_reply: bool = False, at_source: bool = False) -> Verdict:
@@ -376,44 +262,6 @@ def _check_rogue_dhcp(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) ->
     if b.checked and not b.dhcp_server and (traffic.port == server or client == SOURCE_PORT):
         return Verdict(False, Why.SECURITY, back=True)
     return None
-
-
-def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
-    """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
-    if verdict.entity:
-        return verdict.entity
-    end = source if verdict.at_source else to
-    if verdict.why in (Why.TENANT, Why.NETWORK):
-        return f"networks/{to.network}"
-    return "" if verdict.reaches else f"interfaces/{end.end}"
-
-
-def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
-    """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
-    packet = "the reply" if verdict.back else "the packet"
-    end = source if verdict.at_source else to
-    name = verdict.entity.partition("/")[2]
-    sentences = {
-        Why.REACHES: f"allowed by rule {verdict.rule} of ACL {name}"
-        if verdict.rule
-        else "nothing blocks the packet",
-        Why.RULE: f"rule {verdict.rule} of ACL {name} denies {packet}",
-        Why.NO_RULE: f"no ACL rule of endpoint {end.end} allows {packet}",
-        Why.ADDRESS: "at least one of the two endpoints has no address of this IP version",
-        Why.ROUTE: f"endpoint {end.end} has no route for {packet}",
-        Why.NEXT_HOP: (
-            f"endpoint {end.end} sends the traffic ({packet}) to a next hop that is not on the path to the "
-            "destination"
-        ),
-        Why.TENANT: (
-            f"the destination belongs to another tenant ({to.tenant}), and no router connects the two tenants"
-        ),
-        Why.NETWORK: f"no router connects networks {source.network} and {to.network}",
-        Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
-        Why.CUT: "no links connect the two endpoints",
-        Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
-    }
-    return sentences[verdict.why]
 
 
 def select_endpoints(implied: ExpectedMatrix, text: str | None) -> list[str]:

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from vswitchctl.compiler.flow_limits import entity_flows, max_entity_flows
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.outside import outside_changes
+from vswitchctl.diagnostics.verification.verdicts import Verdict
 from vswitchctl.diagnostics.verification.view import decided_by
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
-from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes
+from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways
 
 
 class Reason(NamedTuple):
@@ -94,7 +95,7 @@ def impact(old: Topology, new: Topology) -> Impact:
 
     Pass an empty topology for a version that does not exist.
     """
-    traffic = list_traffic_classes(old, new)
+    traffic = with_other_ways(list_traffic_classes(old, new), old, new)
     old_matrix, new_matrix = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
     joint = joint_classes(old_matrix, new_matrix)
     by_reason: dict[Reason, Line] = {}
@@ -136,23 +137,31 @@ def _compare_classes(
     new_verdicts = _verdicts(new, a[0].new, b[0].new, source, to)
     stays = old_verdicts is not None and new_verdicts is not None
     changed: dict[tuple[bool, Verdict | None, Verdict | None], list[int]] = {}
-    for number in range(len(old.traffic)):
-        old_verdict = None if old_verdicts is None else old_verdicts[number]
-        new_verdict = None if new_verdicts is None else new_verdicts[number]
-        reached, reaches = (
-            old_verdict is not None and old_verdict.reaches,
-            new_verdict is not None and new_verdict.reaches,
-        )
-        if reached != reaches:
-            changed.setdefault((reaches, old_verdict, new_verdict), []).append(number)
-    for (gained, old_verdict, new_verdict), numbers in changed.items():
+    before, after = reaching(old_verdicts), reaching(new_verdicts)
+    for gained, numbers in ((False, before - after), (True, after - before)):
+        for number in without_implied(new, numbers):
+            old_verdict, new_verdict = (
+                None if some is None else some[number] for some in (old_verdicts, new_verdicts)
+            )
+            changed.setdefault((gained, old_verdict, new_verdict), []).append(number)
+    for (gained, old_verdict, new_verdict), kinds in changed.items():
         networks = source.network, to.network
         yield Line(
-            Reason(gained, tuple(numbers), networks, old_verdict, new_verdict, stays),
+            Reason(gained, tuple(kinds), networks, old_verdict, new_verdict, stays),
             pairs,
             source.end,
             to.end,
         )
+
+
+def reaching(verdicts: Sequence[Verdict] | None) -> set[int]:
+    """Return the indexes of the kinds of traffic that pass."""
+    return {number for number, verdict in enumerate(verdicts or ()) if verdict.reaches}
+
+
+def without_implied(matrix: ExpectedMatrix, changed: Set[int]) -> list[int]:
+    """Leave out traffic by another way if the same traffic changes between the primary addresses too."""
+    return [number for number in sorted(changed) if changed.isdisjoint(matrix.direct_twins[number])]
 
 
 def _verdicts(

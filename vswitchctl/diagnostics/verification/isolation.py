@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import permutations
 
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.verdicts import Verdict
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
-from vswitchctl.topology.queries.routing import networks_of
+from vswitchctl.topology.queries.routing import networks_of, router_of
+from vswitchctl.topology.queries.sflow import find_collecting_endpoints
+from vswitchctl.topology.queries.traffic_classes import Way
 
 TenantPair = tuple[str, str]
 
@@ -62,7 +67,10 @@ class Isolation:
             if network is None:
                 continue
             pair = sender.tenant, self.stored.topology.networks[network].tenant
-            if pair[0] != pair[1] and not self._routers(sender.network, network):
+            is_connected = self._routers(sender.network, network) or (
+                walk.translations and pair in self._nat_routers
+            )
+            if pair[0] != pair[1] and not is_connected:
                 self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def lose(self, source: str) -> None:
@@ -82,6 +90,23 @@ class Isolation:
         return [
             name for name, router in routers.items() if {network, other_tenant} <= set(networks_of(router))
         ]
+
+    @cached_property
+    def _nat_routers(self) -> Mapping[TenantPair, Sequence[str]]:
+        """Return the routers through whose outside addresses a tenant reaches another, or replies to it."""
+        matrix, routers = self.implied, router_of(self.stored.topology)
+        kinds = [index for index, kind in enumerate(matrix.traffic) if kind.way is Way.NAT]
+        found = defaultdict[TenantPair, set[str]](set)
+        for source, to in permutations(matrix.classes if kinds else (), 2):
+            a, b = source.first, to.first
+            if a.tenant != b.tenant and any(
+                _passes_at_first(matrix.verdicts(a.end, b.end)[kind]) for kind in kinds
+            ):
+                for pair in permutations((a.tenant, b.tenant)):
+                    found[pair[0], pair[1]].update(
+                        routers[end.network] for end in (a, b) if end.network in routers
+                    )
+        return {pair: sorted(names) for pair, names in found.items()}
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
         path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
@@ -110,21 +135,27 @@ class Isolation:
         counts as proven only if this number is 0.
         """
         mirrors = group_cross_tenant_mirrors(self.stored.topology)
-        return tuple(self._view(*pair, exposed, mirrors.get(pair, ())) for pair in self._asked)
+        collectors = list(find_collecting_endpoints(self.stored.topology))
+        views = []
+        for pair in self._asked:
+            copies = [
+                *map(self._describe_mirror, mirrors.get(pair, ())),
+                *(f"{end} is an sFlow collector" for end, tenant in collectors if tenant == pair[1]),
+            ]
+            views.append(self._view(*pair, exposed, copies))
+        return tuple(views)
 
     def _describe_mirror(self, source: MirrorSource) -> str:
         line = line_of(self.stored, source.entity)
         return f"{source.summary} ({line})" if line else source.summary
 
-    def _view(
-        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[MirrorSource] = ()
-    ) -> IsolationView:
+    def _view(self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str]) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
             name
             for name, router in self.stored.topology.routers.items()
             if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
-        ]
+        ] or list(self._nat_routers.get((tenant, other_tenant), ()))
         counterexample = self._false.get((tenant, other_tenant))
         has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
         followed, unfollowed = self._followed.get(tenant, 0), self._lost.get(tenant, 0)
@@ -144,10 +175,15 @@ class Isolation:
             ),
             routers=tuple(routers),
             line=line_of(self.stored, f"routers/{routers[0]}") if routers else None,
-            mirrors=tuple(map(self._describe_mirror, mirrors)),
+            mirrors=tuple(mirrors),
             traces=followed,
             pairs=len(self._tried.get((tenant, other_tenant), ())),
             lost=unfollowed,
             counterexample=counterexample,
             exposed=exposed,
         )
+
+
+def _passes_at_first(verdict: Verdict) -> bool:
+    """Check whether the first packet arrives, even if its reply does not."""
+    return verdict.reaches or verdict.back

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.other_ways import Attempt
 from vswitchctl.diagnostics.verification.outside import NatPath
+from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.queries.nat import target
@@ -22,6 +24,7 @@ from vswitchctl.topology.queries.traffic_classes import (
     TCP,
     UDP,
     Traffic,
+    Way,
 )
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
@@ -60,13 +63,30 @@ class SentPacket(Packet):
 
 
 def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> SentPacket:
-    """Build the first packet of a connection. `mac` is the MAC address of the next hop."""
-    fields = {"dl_src": source.mac, "dl_dst": mac}
+    """Build the first packet between two primary addresses. `mac` is the MAC address of the next hop."""
+    addresses = [end.addresses(traffic.version)[0] for end in (source, to)] if traffic.version else []
+    return _build_packet(traffic, source.mac, mac, *addresses)
+
+
+def other_way_packet(source: Sender, to: Sender, traffic: Traffic, attempt: Attempt) -> SentPacket:
+    """Build the first packet of an attempt that uses other addresses than the primary ones."""
+    is_routed = traffic.way is Way.NAT or source.network != to.network
+    next_hop = source.topology.gateway_mac(source.network) if is_routed else to.mac
+    parse = IPv4Address if traffic.version == 4 else IPv6Address
+    addresses = (str(parse(number)) for _, number in (attempt.source, attempt.destination))
+    return _build_packet(
+        attempt.ports[0] if attempt.ports else traffic, attempt.mac or source.mac, next_hop, *addresses
+    )
+
+
+def _build_packet(
+    traffic: Traffic, source_mac: str, mac: str, source_ip: str = "", target_ip: str = ""
+) -> SentPacket:
+    fields = {"dl_src": source_mac, "dl_dst": mac}
     if not traffic.version:
         return SentPacket({"dl_type": EXPERIMENTAL_ETHERTYPE, **fields})
     suffix = "6" if traffic.version == 6 else ""
     kind = "ipv6" if suffix else "nw"
-    source_ip, target_ip = source.addresses(traffic.version)[0], to.addresses(traffic.version)[0]
     fields |= {f"{kind}_src": source_ip, f"{kind}_dst": target_ip, "nw_ttl": TTL}
     if traffic.protocol in (ICMP, ICMPV6):
         name = "icmpv6_type" if suffix else "icmp_type"
@@ -129,7 +149,7 @@ def macs(
         yield gateway if by_gateway else to.mac
         return
     yield to.mac
-    if traffic.version and implied.has_gateway(source.network, traffic.version):
+    if traffic.version and implied.paths.has_gateway(source.network, traffic.version):
         yield gateway
 
 

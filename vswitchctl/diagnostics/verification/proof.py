@@ -23,14 +23,10 @@ from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assumptions import assumptions
 from vswitchctl.diagnostics.verification.batches import TraceGenerator, trace_in_batches
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
-from vswitchctl.diagnostics.verification.expected_matrix import (
-    ExpectedMatrix,
-    deciding_entity,
-    explain_verdict,
-    select_endpoints,
-)
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
+from vswitchctl.diagnostics.verification.other_ways import Attempt
 from vswitchctl.diagnostics.verification.outside import (
     NatPath,
     find_failed_check,
@@ -44,6 +40,7 @@ from vswitchctl.diagnostics.verification.packets import (
     first_packet,
     incoming_packet,
     macs,
+    other_way_packet,
     outgoing_packet,
 )
 from vswitchctl.diagnostics.verification.protections import site_protections
@@ -53,6 +50,7 @@ from vswitchctl.diagnostics.verification.sample import (
     choose_sample,
     group_by_policy_and_bridge,
 )
+from vswitchctl.diagnostics.verification.verdicts import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
@@ -71,6 +69,7 @@ from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
+from vswitchctl.topology.queries.traffic_classes import Traffic, Way, list_traffic_classes, with_other_ways
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PACKETS_PER_PROGRESS_REPORT = 200
@@ -142,7 +141,9 @@ class VerifyService:
             faults,
         )
         stored = hosts.topology(request.topology)
-        matrix = ExpectedMatrix(stored.topology)
+        matrix = ExpectedMatrix(
+            stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
+        )
         sources, targets = select_endpoints(matrix, request.source), select_endpoints(matrix, request.to)
         sample = choose_sample(matrix, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
@@ -382,10 +383,15 @@ class _Proof:
         verdict = self._matrix.verdicts(question.source, question.to)[question.traffic]
         one_way = verdict.why in ISOLATION_REASONS or not traffic.version
         outcome = None
-        for mac in macs(self._matrix, source, to, traffic, verdict):
-            outcome = yield from self._trace_round_trip(
-                source, to, first_packet(traffic, source, to, mac), one_way
-            )
+        if traffic.way:
+            attempt = self._matrix.attempt(source.end, to.end, traffic)
+            self._refuse_untraceable(to, traffic, attempt)
+            packets, one_way = [other_way_packet(source, to, traffic, attempt)], not attempt.has_reply
+        else:
+            next_hops = macs(self._matrix, source, to, traffic, verdict)
+            packets = [first_packet(traffic, source, to, mac) for mac in next_hops]
+        for packet in packets:
+            outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
             if outcome.delivered:
                 break
         self._asked += 1
@@ -395,14 +401,27 @@ class _Proof:
             self.blocked.add(outcome.loss.fault, question.source, question.to)
         return True
 
+    def _refuse_untraceable(self, to: Sender, traffic: Traffic, attempt: Attempt) -> None:
+        """Raise UserError if the path of a packet through NAT is chosen at run time."""
+        if attempt.is_balanced:
+            raise UserError("a port forward with several targets chooses the receiver of these packets")
+        topology = self._stored.topology
+        outer = (
+            router.outside or "" for router in topology.routers.values() if to.network in router.networks
+        )
+        if traffic.way is Way.NAT and len(uplinks_of(topology, next(outer, ""))) > 1:
+            raise UserError(
+                "several hosts share the physical LAN, so any of them might translate these packets"
+            )
+
     def _trace_round_trip(
-        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool
+        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool, way: Way
     ) -> TraceGenerator[_TraceOutcome]:
         forth = yield from self._trace_direction(source, to, packet)
         if not forth.delivered or one_way:
             return forth
         version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
-        gateway = self._matrix.by_gateway(to.end, source.end, version)
+        gateway = not way and self._matrix.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
         if forth.walk.translations:  # If NAT changed the request, reply to the translated address.
             packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 """The reasons to skip a test packet: its sender has no suitable address, route or next hop."""

@@ -6,15 +6,11 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import permutations
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.expected_matrix import (
-    ExpectedMatrix,
-    Verdict,
-    Why,
-    deciding_entity,
-    explain_verdict,
-)
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.verdicts import Verdict, Why, deciding_entity, explain_verdict
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
+from vswitchctl.topology.queries.traffic_classes import Traffic, Way
 
 
 class UnmetExpectation(NamedTuple):
@@ -33,8 +29,8 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
     """Yield the endpoint pairs that violate the `expect` section of the topology file.
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
-    a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Outbound
-    NAT is not checked.
+    a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Traffic
+    through NAT is not checked.
     """
     expect = implied.topology.expect
     if expect is None:
@@ -61,10 +57,11 @@ def _find_blocked_and_allowed(
     An index is None if there is no match. Partial blocking is ignored: for example, IPv4 counts as blocked
     only if no IPv4 traffic gets through.
     """
-    reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
+    allowed = (number for number, verdict in enumerate(verdicts) if verdict.reaches)
+    reached = next((number for number in allowed if implied.traffic[number].way is not Way.NAT), None)
     versions: dict[int, list[int]] = {}
     for number, (traffic, verdict) in enumerate(zip(implied.traffic, verdicts, strict=True)):
-        if verdict.why is not Why.ADDRESS:
+        if verdict.why is not Why.ADDRESS and not traffic.way:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
         versions.pop(0, None)  # Ignore non-IP traffic if IPv4 or IPv6 can be tested.
@@ -107,11 +104,24 @@ def matrix_views(
         )
         for number in numbers
     )
-    return groups, tuple(_build_cells(stored, implied, numbers)), tuple(map(_traffic_view, implied.traffic))
+    return (
+        groups,
+        tuple(_build_cells(stored, implied, numbers)),
+        tuple(map(_traffic_view, implied.traffic, implied.direct_twins)),
+    )
 
 
-def _traffic_view(traffic: object) -> TrafficView:
-    return TrafficView.model_validate(traffic, from_attributes=True)
+def _traffic_view(traffic: Traffic, direct: tuple[int, ...]) -> TrafficView:
+    return TrafficView.model_validate(
+        {
+            "name": traffic.name,
+            "version": traffic.version,
+            "protocol": traffic.protocol,
+            "port": traffic.port,
+            "way": traffic.way.value,
+            "direct": direct,
+        }
+    )
 
 
 def _build_cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> Iterator[CellView]:

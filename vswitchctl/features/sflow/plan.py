@@ -13,6 +13,7 @@ from vswitchctl.model.state.sflow import FOREIGN_SFLOW
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.topology.queries.encryption import encrypted_overlays
+from vswitchctl.topology.queries.sflow import find_collecting_endpoints
 
 MIN_QUIET_SAMPLING: Final = 100
 """A plan warns about the load on Open vSwitch if `sampling` is below this value."""
@@ -33,6 +34,13 @@ def refuse_foreign_sflow(check: HostCheck) -> None:
 def warn_of_samples(topology: Topology, stored: Stored | None) -> Iterator[str]:
     """Yield warnings if the sFlow settings change, or if they now apply to more networks or encryption."""
     sflow = topology.sflow
+    known = set() if stored is None else set(find_collecting_endpoints(stored.topology))
+    for end, tenant in find_collecting_endpoints(topology):
+        if (end, tenant) not in known and len(topology.tenants) > 1:
+            yield (
+                f"sflow: interface {end} has the address of a collector, so tenant '{tenant}' can read "
+                "samples of the packets of all other tenants"
+            )
     if sflow is None or (stored is not None and not _discloses_more(topology, stored.topology)):
         return
     is_local = all(parse_collector(text).address.is_loopback for text in sflow.collectors)

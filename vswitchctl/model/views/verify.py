@@ -29,6 +29,19 @@ class TrafficView(View):
     port: int = Field(
         description="The destination port of the sample packet that is traced for this traffic class."
     )
+    way: Literal["", "link-local", "nat", "other-address"] = Field(
+        "",
+        description=(
+            "The addresses that the packets use. Empty: the primary addresses of both endpoints. "
+            "`link-local`: their link-local IPv6 addresses. `nat`: a floating IP or a port forward of the "
+            "destination. `other-address`: any other address that the source can send from or the "
+            "destination has."
+        ),
+    )
+    direct: tuple[int, ...] = Field(
+        (),
+        description="If `way` is not empty, the indexes of the same traffic between the primary addresses.",
+    )
 
 
 class EndpointsView(View):
@@ -166,8 +179,8 @@ class IsolationView(View):
     mirrors: tuple[str, ...] = Field(
         (),
         description=(
-            "A description of each declared mirror that copies traffic of `tenant` to a sensor of `other`. "
-            "Like a router, such a mirror gives the status `declared`."
+            "A description of each declared mirror or sFlow collector that gives `other` copies of the "
+            "traffic of `tenant`. Like a router, it gives the status `declared`."
         ),
     )
     counterexample: CounterexampleView | None = None

@@ -14,13 +14,13 @@ from typing import Final
 
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes
+from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes, reaching, without_implied
 from vswitchctl.diagnostics.verification.outside import find_nat_paths
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import TrafficChange
-from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
+from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words, words_by_way
 from vswitchctl.topology.queries.acl_verdicts import Rulings
-from vswitchctl.topology.queries.traffic_classes import Traffic
+from vswitchctl.topology.queries.traffic_classes import Traffic, with_other_ways
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400
@@ -52,7 +52,8 @@ def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[Tra
     if bounded and (_is_large(old) or _is_large(new)):
         return None
     kinds = all_kinds_of_traffic(old, new)
-    before, after = ExpectedMatrix(old, kinds), ExpectedMatrix(new, kinds)
+    all_ways = with_other_ways(kinds, old, new)
+    before, after = ExpectedMatrix(old, all_ways), ExpectedMatrix(new, all_ways)
     classes = list(joint_classes(before, after).values())
     if bounded and len(classes) ** 2 * len(kinds) > MAX_VERDICTS:
         return None
@@ -90,12 +91,12 @@ def _endpoint_changes(
             _allowed_traffic(before, source.end, target.end),
             _allowed_traffic(after, source.end, target.end),
         )
-        versions = {kind.version for kind in old | new}
-        for gained, changed in ((False, old - new), (True, new - old)):
-            if changed:
+        passing = [after.traffic[number] for number in old | new]
+        for gained, numbers in ((False, old - new), (True, new - old)):
+            if changed := {after.traffic[number] for number in without_implied(after, numbers)}:
                 yield TrafficChange(
                     gained=gained,
-                    traffic=traffic_words(changed, after.traffic, versions),
+                    traffic=words_by_way(changed, after.traffic, passing),
                     source=source.end,
                     to=target.end,
                     pairs=pairs,
@@ -103,11 +104,9 @@ def _endpoint_changes(
                 )
 
 
-def _allowed_traffic(matrix: ExpectedMatrix, source: str, target: str) -> set[Traffic]:
-    if source not in matrix.endpoints or target not in matrix.endpoints:
-        return set()
-    verdicts = matrix.verdicts(source, target)
-    return {kind for kind, verdict in zip(matrix.traffic, verdicts, strict=True) if verdict.reaches}
+def _allowed_traffic(matrix: ExpectedMatrix, source: str, target: str) -> set[int]:
+    exists = source in matrix.endpoints and target in matrix.endpoints
+    return reaching(matrix.verdicts(source, target) if exists else None)
 
 
 def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iterator[TrafficChange]:

@@ -9,8 +9,10 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.traffic_classes import (
     PORT_MAX,
     PROTOCOLS_WITH_PORTS,
+    WAY_WORDS,
     Span,
     Traffic,
+    Way,
     list_traffic_classes,
 )
 
@@ -46,6 +48,20 @@ def traffic_words(chosen: Collection[Traffic], kinds: Sequence[Traffic], version
     if len(set(words.values())) == 1:
         return next(iter(words.values()))
     return "; ".join(f"{text} (IPv{version})" for version, text in words.items() if text)
+
+
+def words_by_way(chosen: Collection[Traffic], kinds: Sequence[Traffic], passing: Collection[Traffic]) -> str:
+    """Describe traffic that may use several ways, for example as 'tcp 80; tcp 22 through NAT'.
+
+    `passing` is the traffic that passes before or after the change, which decides the IP versions to name.
+    """
+    parts = []
+    for way in Way:
+        if some := {kind for kind in chosen if kind.way is way}:
+            versions = {kind.version for kind in passing if kind.way is way}
+            words = traffic_words(some, [kind for kind in kinds if kind.way is way], versions)
+            parts.append(f"{words} {WAY_WORDS[way]}" if way else words)
+    return "; ".join(parts)
 
 
 def _version_words(kinds: Sequence[Traffic], chosen: Collection[Traffic]) -> str:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from itertools import pairwise
 
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Interface, Topology
 
 ICMP, TCP, UDP, SCTP, ICMPV6 = 1, 6, 17, 132, 58
 """The IP protocol numbers that IANA has assigned."""
@@ -32,6 +33,28 @@ Span = tuple[int, int]
 """An inclusive range of ports, as (first port, last port)."""
 
 
+class Way(StrEnum):
+    """The addresses by which one endpoint tries to reach another.
+
+    - `DIRECT` uses the primary addresses of both endpoints.
+    - `LINK_LOCAL` uses their link-local IPv6 addresses.
+    - `NAT` leads to a floating IP or a port forward of the destination.
+    - `OTHER_ADDRESS` uses any further address that the source can send from or the destination has.
+    """
+
+    DIRECT = ""
+    LINK_LOCAL = "link-local"
+    NAT = "nat"
+    OTHER_ADDRESS = "other-address"
+
+
+WAY_WORDS = {
+    Way.LINK_LOCAL: "by link-local address",
+    Way.NAT: "through NAT",
+    Way.OTHER_ADDRESS: "with another address",
+}
+
+
 @dataclass(frozen=True, slots=True)
 class Traffic:
     """A class of traffic that all ACL rules treat identically, such as TCP to port 80 over IPv4.
@@ -49,11 +72,13 @@ class Traffic:
     protocol: int = 0
     port: int = 0
     ports: tuple[Span, ...] = ()
+    way: Way = Way.DIRECT
 
     @property
     def text(self) -> str:
         """Return a label for the traffic class, such as 'tcp 80 (IPv6)'."""
-        return f"{self.name} (IPv{self.version})" if self.version else self.name
+        name = f"{self.name} {WAY_WORDS[self.way]}" if self.way else self.name
+        return f"{name} (IPv{self.version})" if self.version else name
 
 
 FRAME = Traffic("frame", 0)
@@ -80,6 +105,10 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
             for text in interface.ip
         }
     )
+    return (*_ip_classes(rules, versions), FRAME)
+
+
+def _ip_classes(rules: Sequence[Rule], versions: Sequence[int]) -> list[Traffic]:
     traffic = [Traffic("icmp", version, ICMP if version == 4 else ICMPV6) for version in versions]
     for protocol_name, number in PROTOCOLS_WITH_PORTS.items():
         protocol_rules = [rule for rule in rules if _number(rule) == number]
@@ -98,7 +127,41 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
         for protocol in sorted(other_protocols, key=int)
         for version in versions
     ]
-    return (*traffic, FRAME)
+    return traffic
+
+
+def with_other_ways(direct: Sequence[Traffic], *topologies: Topology) -> tuple[Traffic, ...]:
+    """Add the classes of traffic that can reach an endpoint otherwise than between the primary addresses.
+
+    Link-local and further addresses matter only where an ACL could be bypassed with them.
+    """
+    interfaces = [interface for topology in topologies for interface in topology.endpoints().values()]
+    routers = [router for topology in topologies for router in topology.routers.values()]
+    by_name = {kind.name: kind for kind in direct if kind.version}
+    kinds = list(direct)
+    if any(interface.enforced_acls for interface in interfaces):
+        # Interfaces without a declared address have a link-local address too.
+        names = by_name or {kind.name: kind for kind in _ip_classes(list(_rules_in_use(topologies)), [6])}
+        kinds += (_in_version(kind, 6, Way.LINK_LOCAL) for kind in names.values())
+        if any(map(has_other_addresses, interfaces)):
+            kinds += (replace(kind, way=Way.OTHER_ADDRESS) for kind in direct if kind.version)
+    if any(router.floating or router.forwards for router in routers):
+        for name in sorted({forward.protocol for router in routers for forward in router.forwards}):
+            if all(kind.protocol != PROTOCOL_NUMBERS[name] for kind in by_name.values()):
+                by_name[name] = Traffic(name, 4, PROTOCOL_NUMBERS[name], 1, ((0, PORT_MAX),))
+        kinds += (_in_version(kind, 4, Way.NAT) for kind in by_name.values())
+    return tuple(kinds)
+
+
+def has_other_addresses(interface: Interface) -> bool:
+    """Check whether an interface has more than one address of an IP version, or may send from any."""
+    is_bound = interface.port_security and interface.ip and not interface.allowed
+    return not is_bound or len(interface.ip) > len({":" in text for text in interface.ip})
+
+
+def _in_version(kind: Traffic, version: int, way: Way) -> Traffic:
+    protocol = {4: ICMP, 6: ICMPV6}[version] if kind.protocol in (ICMP, ICMPV6) else kind.protocol
+    return replace(kind, version=version, protocol=protocol, way=way)
 
 
 def source_ports(topology: Topology) -> range:

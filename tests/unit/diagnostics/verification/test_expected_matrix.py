@@ -7,14 +7,9 @@ from typing import Any
 import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
-from vswitchctl.diagnostics.verification.expected_matrix import (
-    ExpectedMatrix,
-    Why,
-    deciding_entity,
-    explain_verdict,
-    select_endpoints,
-)
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
 from vswitchctl.diagnostics.verification.sample import choose_sample
+from vswitchctl.diagnostics.verification.verdicts import Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology

@@ -85,16 +85,28 @@ export function Matrix() {
   );
 }
 
-/** Return the verdict on each class of IP traffic for which both groups have addresses. */
+const WAYS = {
+  "": "",
+  "link-local": " by link-local address",
+  nat: " through NAT",
+  "other-address": " with another address",
+};
+
+/**
+ * Return the verdict on each class of IP traffic for which both groups have addresses. Traffic by another way
+ * is listed only if it passes although it does not pass between the primary addresses.
+ */
 function verdictsOf({ traffic }: Reachability, cell: Cell) {
   const verdicts = traffic
     .map((kind, index) => ({
       ...kind,
+      name: kind.name + WAYS[kind.way],
       reaches: cell.reaches[index],
       reason: cell.reasons[index],
       line: cell.sources[index],
     }))
-    .filter((_, index) => cell.why[index] !== "address");
+    .filter((_, index) => cell.why[index] !== "address")
+    .filter(({ way, direct, reaches }) => !way || (reaches && !direct.some((twin) => cell.reaches[twin])));
   const ipVerdicts = verdicts.filter(({ version }) => version);
   return ipVerdicts.some(({ reaches }) => reaches) ? ipVerdicts : verdicts;
 }
@@ -196,7 +208,7 @@ function CellDetails({ matrix, cell, onClose }: { matrix: Reachability; cell: Ce
     .flatMap((node) => node.attachments)
     .find(({ end }) => end === source)?.addresses;
 
-  function traceLink({ name, port, version }: Schemas["TrafficView"]) {
+  function traceLink({ name, port, version, way }: Schemas["TrafficView"]) {
     const protocol = PROTOCOLS.find((known) => name.startsWith(known));
     const address = version === 6 ? addresses?.find((text) => text.includes(":")) : "";
     const query = {
@@ -206,7 +218,7 @@ function CellDetails({ matrix, cell, onClose }: { matrix: Reachability; cell: Ce
       port: protocol === "icmp" ? "" : port,
       address,
     };
-    return protocol && destination && <a href={href(["path"], query)}>Trace</a>;
+    return protocol && destination && !way && <a href={href(["path"], query)}>Trace</a>;
   }
 
   return (

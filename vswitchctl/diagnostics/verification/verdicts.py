@@ -1,0 +1,87 @@
+"""The verdict of the reachability matrix on one kind of traffic, and its explanation."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
+
+
+class Why(StrEnum):
+    """The reason why a packet is expected to be delivered or dropped.
+
+    `REACHES` means that the packet is delivered. All other values are reasons for a drop.
+    """
+
+    REACHES = "reaches"
+    RULE = "rule"
+    NO_RULE = "no-rule"
+    ADDRESS = "address"
+    ROUTE = "route"
+    NEXT_HOP = "next-hop"
+    TENANT = "tenant"
+    NETWORK = "network"
+    ROUTER = "router"
+    CUT = "cut"
+    SECURITY = "security"
+
+
+class Verdict(NamedTuple):
+    """A prediction of whether a packet and its reply pass between two endpoints.
+
+    - `entity` names the responsible ACL or router, such as 'acls/web'.
+    - `rule` is the number of the matching ACL rule, or 0 if there is none.
+    - `back` is true if only the reply is dropped.
+    - `at_source` is true if the drop happens at the endpoint that opens the connection.
+    """
+
+    reaches: bool
+    why: Why
+    entity: str = ""
+    rule: int = 0
+    back: bool = False
+    at_source: bool = False
+
+
+def of_reply(failure: Verdict | None) -> Verdict | None:
+    """Turn the failure of a path from the destination to the source into a verdict on the reply."""
+    return None if failure is None else failure._replace(back=True, at_source=not failure.at_source)
+
+
+def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
+    """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
+    if verdict.entity:
+        return verdict.entity
+    end = source if verdict.at_source else to
+    if verdict.why in (Why.TENANT, Why.NETWORK):
+        return f"networks/{to.network}"
+    return "" if verdict.reaches else f"interfaces/{end.end}"
+
+
+def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
+    """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
+    packet = "the reply" if verdict.back else "the packet"
+    end = source if verdict.at_source else to
+    name = verdict.entity.partition("/")[2]
+    sentences = {
+        Why.REACHES: f"allowed by rule {verdict.rule} of ACL {name}"
+        if verdict.rule
+        else "nothing blocks the packet",
+        Why.RULE: f"rule {verdict.rule} of ACL {name} denies {packet}",
+        Why.NO_RULE: f"no ACL rule of endpoint {end.end} allows {packet}",
+        Why.ADDRESS: "at least one of the two endpoints has no address of this IP version",
+        Why.ROUTE: f"endpoint {end.end} has no route for {packet}",
+        Why.NEXT_HOP: (
+            f"endpoint {end.end} sends the traffic ({packet}) to a next hop that is not on the path to the "
+            "destination"
+        ),
+        Why.TENANT: (
+            f"the destination belongs to another tenant ({to.tenant}), and no router connects the two tenants"
+        ),
+        Why.NETWORK: f"no router connects networks {source.network} and {to.network}",
+        Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
+        Why.CUT: "no links connect the two endpoints",
+        Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
+    }
+    return sentences[verdict.why]
