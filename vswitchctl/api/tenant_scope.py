@@ -15,10 +15,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields, replace
 from ipaddress import ip_address
 from itertools import islice
+from sys import intern
 from typing import Any, TypeVar
 
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
+from vswitchctl.api.tenant_redaction import redact
 from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
@@ -99,7 +101,7 @@ class Scopes:
     def of(self, document: Topology, tenant: str) -> TenantPart | None:
         with self._lock:
             cached = self._known.setdefault((document.name, tenant), Latest(extract_tenant_part))
-            return cached(document, tenant)
+            return cached(document, intern(tenant))
 
 
 class TenantScope:
@@ -254,7 +256,8 @@ class TenantScope:
         except NotFound as error:
             raise NotFound("the query names an object that does not exist for this tenant") from error
         entities = {f"{name}/{entity}" for name, owned in ownership.items() for entity in owned.entities}
-        return islice((view for view in views if view.entity in entities), query.limit)
+        foreign = _foreign_names(ownership)
+        return islice((redact(view, foreign) for view in views if view.entity in entities), query.limit)
 
     def _check_query(self, query: FlowQuery) -> None:
         defaults = type(query)()
@@ -310,7 +313,7 @@ class TenantScope:
         paths = [path for path in (view.forth, view.back) if path is not None]
         if not all(self._may_see_path(path, ownership) for path in paths):
             raise self._foreign_path_error(paths, ownership)
-        return self._without_foreign_fault(view)
+        return redact(self._without_foreign_fault(view), _foreign_names(ownership))
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
         """Hide the cause of a traced packet's loss, unless the tenant owns the faulty component."""
@@ -393,7 +396,11 @@ def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
 def _without_foreign_names(view: V, mine: TenantPart) -> V:
     """Return `view` with the names of other tenants' objects removed."""
     visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
-    return view.model_copy(update=visible) if visible else view
+    return redact(view.model_copy(update=visible) if visible else view, mine.foreign_names)
+
+
+def _foreign_names(ownership: Mapping[str, TenantPart]) -> frozenset[str]:
+    return frozenset(name for owned in ownership.values() for name in owned.foreign_names)
 
 
 def _tenant_summary(view: TopologyView, mine: TenantPart, tenant: TenantView | None) -> TopologyView:

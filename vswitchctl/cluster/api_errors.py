@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import IO, Any, Protocol, TypeVar
@@ -18,6 +19,7 @@ from vswitchctl.errors import (
     NotFound,
     Outdated,
     RetryableError,
+    Unreachable,
     UserError,
     VswitchctlError,
 )
@@ -39,6 +41,10 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 E = TypeVar("E", bound=BaseException)
 
 
+MAX_LINE_BYTES, MAX_REPLY_BYTES = 2**27, 2**30
+"""The limits for one JSON document and for a whole reply of another host, which may be compromised."""
+
+
 @dataclass(frozen=True)
 class Reply:
     """One page of a list that was requested from another host's API.
@@ -50,9 +56,20 @@ class Reply:
     cursor: str | None
 
     def lines(self) -> Iterator[bytes]:
-        """Yield the lines of the HTTP response body. Each line is a JSON document."""
+        """Yield the lines of the HTTP response body. Each line is a JSON document.
+
+        Raises Unreachable if the body is damaged, or too large after it is unpacked.
+        """
+        total = 0
         with self.content:
-            yield from self.content
+            try:
+                while line := self.content.readline(MAX_LINE_BYTES):
+                    total += len(line)
+                    if len(line) == MAX_LINE_BYTES or total > MAX_REPLY_BYTES:
+                        raise Unreachable("the reply of the host is too large", "request less data")
+                    yield line
+            except (OSError, EOFError, zlib.error) as error:
+                raise Unreachable(f"the reply of the host is damaged: {error}") from error
 
 
 class HttpResponse(Protocol):

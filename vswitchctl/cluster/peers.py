@@ -7,20 +7,25 @@ import logging
 import socket
 import ssl
 import time
+import zlib
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from functools import cache
 from importlib import import_module
+from io import BytesIO
 from tempfile import SpooledTemporaryFile
 from typing import IO, cast
 from urllib.parse import parse_qs, urlsplit
 
 import httpx
 
-from vswitchctl.cluster.api_errors import Reply, error_from_response, find_cause
+from vswitchctl.cluster.api_errors import MAX_REPLY_BYTES, Reply, error_from_response, find_cause
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.state.hosts import TENANT_HEADER, PeerRequest, StoredHost
+from vswitchctl.model.views.api_requests import ORIGIN_HEADER
+from vswitchctl.model.views.tokens import CALLER, acts_for_viewer
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import FileBackedCache
@@ -71,7 +76,15 @@ The value must stay below the server's idle timeout, which is 5 seconds in uvico
 """
 
 MAX_CONCURRENT_REQUESTS = 64
-"""At most this many requests run concurrently. Each request uses one thread."""
+"""At most this many requests run concurrently, and as many again for viewers. Each uses one thread."""
+
+MAX_VIEWER_CONNECTIONS = {True: 36, False: 4}
+"""All viewers together may have this many small and large requests under way to one host.
+
+A host accepts 64 connections from another host by default, and the rest is for operators and for the daemon.
+"""
+
+MAX_ERROR_BYTES = 2**24
 
 MAX_IN_MEMORY_BYTES = 2**20
 """A reply of more than this many bytes (before decompression) is buffered in a temporary file."""
@@ -124,6 +137,7 @@ class Peers:
         self._pki = pki
         self._http = FileBackedCache(self._client, (pki.certificate, pki.key, pki.ca))
         self._threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers")
+        self._viewer_threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers for viewers")
 
     def prepare(self) -> None:
         """Create the HTTP client in advance, so that the first request is not delayed.
@@ -153,8 +167,10 @@ class Peers:
         """
         read_hosts = cache(self._addressed)  # Read the hosts' addresses only once for all requests.
         recipients = read_hosts().keys() - {self.host} if hosts is None else hosts
+        threads = self._viewer_threads if acts_for_viewer() else self._threads
         return {
-            host: self._threads.submit(self._ask, host, question, read_hosts) for host in sorted(recipients)
+            host: threads.submit(copy_context().run, self._ask, host, question, read_hosts)
+            for host in sorted(recipients)
         }
 
     def ask(self, host: str, question: PeerRequest) -> Reply:
@@ -171,11 +187,12 @@ class Peers:
         response = self._open(host, self._address(host, read_hosts()), question)
         try:
             if response.is_error:
-                response.read()
-                raise error_from_response(response)
+                raise error_from_response(_read_error(response))
             content = cast(IO[bytes], SpooledTemporaryFile(MAX_IN_MEMORY_BYTES))  # noqa: SIM115 - it is the result
             for chunk in response.iter_raw():
                 content.write(chunk)
+                if content.tell() > MAX_REPLY_BYTES:
+                    raise Unreachable(f"the reply of host '{host}' is too large", "request less data")
                 if time.monotonic() > deadline:
                     raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
         except httpx.TransportError as error:
@@ -199,6 +216,8 @@ class Peers:
         headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **question.headers}
         if question.tenant:
             headers[TENANT_HEADER] = question.tenant
+        if (caller := CALLER.get()) is not None:
+            headers[ORIGIN_HEADER] = f"{caller.user[0].value} {caller.user[1]}".strip()
         query = [(name, value) for name, value in question.query if name != "host"]
         try:
             http = self._http()
@@ -225,7 +244,8 @@ class Peers:
 
     def close(self) -> None:
         """Cancel the requests that have not started, and let the running requests finish."""
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        for threads in (self._threads, self._viewer_threads):
+            threads.shutdown(wait=False, cancel_futures=True)
 
     def _address(self, host: str, hosts: Mapping[str, StoredHost]) -> str:
         if host not in hosts:
@@ -273,7 +293,7 @@ class Transport(httpx.BaseTransport):
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self._context = context
-        self._pools: dict[tuple[bytes, bool], httpx.HTTPTransport] = {}
+        self._pools: dict[tuple[bytes, bool, bool], httpx.HTTPTransport] = {}
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send an HTTP request. Raise httpx.TransportError if the connection fails.
@@ -281,8 +301,8 @@ class Transport(httpx.BaseTransport):
         A GET request is repeated once if the server closes the connection without a reply.
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
-        key = request.url.netloc, is_small
-        pool = self._pools.get(key) or self._pools.setdefault(key, self._create_pool(is_small))
+        key = request.url.netloc, is_small, acts_for_viewer()
+        pool = self._pools.get(key) or self._pools.setdefault(key, self._create_pool(*key[1:]))
         start = time.monotonic()
         try:
             return pool.handle_request(request)
@@ -295,14 +315,29 @@ class Transport(httpx.BaseTransport):
         # A healthy server may close an idle connection just as a request is sent (RFC 9112 section 9.5).
         return pool.handle_request(request)
 
-    def _create_pool(self, is_small: bool) -> httpx.HTTPTransport:
-        limits = httpx.Limits(keepalive_expiry=IDLE_TIMEOUT)
+    def _create_pool(self, is_small: bool, for_viewers: bool) -> httpx.HTTPTransport:
+        most = MAX_VIEWER_CONNECTIONS[is_small] if for_viewers else None
+        limits = httpx.Limits(max_connections=most, keepalive_expiry=IDLE_TIMEOUT)
         options = WATCHED if is_small else KEEPALIVE_OPTIONS
         return httpx.HTTPTransport(self._context, trust_env=False, limits=limits, socket_options=options)
 
     def close(self) -> None:
         for pool in list(self._pools.values()):
             pool.close()
+
+
+def _read_error(response: httpx.Response) -> httpx.Response:
+    """Return a copy of an error reply whose body is unpacked, but cut at MAX_ERROR_BYTES."""
+    body = bytearray()
+    for chunk in response.iter_raw():
+        body += chunk
+        if len(body) > MAX_ERROR_BYTES:
+            break
+    headers = response.headers.copy()
+    if headers.pop("content-encoding", "") == "gzip":
+        with suppress(OSError, EOFError, zlib.error):
+            body[:] = gzip.GzipFile(fileobj=BytesIO(body)).read(MAX_ERROR_BYTES)
+    return httpx.Response(response.status_code, headers=headers, content=bytes(body))
 
 
 def _was_closed_by_server(error: httpx.TransportError) -> bool:

@@ -16,18 +16,18 @@ from vswitchctl.model.state.resources import (
     carries_tunnels,
 )
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.host_state import Compile
 from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 
 _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an installed app. Nothing was changed"
 
 
 def compile_candidate(
-    loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
+    loop: LoopHandle, compile_host: Compile, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
 ) -> DesiredState:
     """Compute the devices and flows that this host would need for a proposed topology.
 
-    The caller must pause the reconcile loop first. Raises InternalError if the proposal would cause any
-    topology to fail to compile.
+    Raises InternalError if the proposal would cause any topology to fail to compile.
     """
     stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
     current = stored.get(candidate.topology.name)
@@ -35,14 +35,14 @@ def compile_candidate(
         candidate = replace(candidate, topology=reuse_unchanged_objects(candidate.topology, current.topology))
     intent = {**stored, candidate.topology.name: candidate}
     name = candidate.topology.name
-    desired = loop.preview.compile(intent, ovs, netlink, planned=name)
+    desired = compile_host(intent, ovs, netlink)
     if desired.pending:
         ovs = replace(ovs, ofports={**ovs.ofports, **dict(_predict_port_numbers(desired, ovs.ofports))})
-        desired = loop.preview.compile(intent, ovs, netlink, planned=name)
+        desired = compile_host(intent, ovs, netlink)
     if name in desired.faults:
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
     broken = desired.faults.keys() - loop.snapshot().last_pass.desired.faults.keys()
-    if broken and (broken := broken - loop.preview.compile(stored, ovs, netlink, planned=name).faults.keys()):
+    if broken and (broken := broken - compile_host(stored, ovs, netlink).faults.keys()):
         broken_name = min(broken)
         raise InternalError(
             (

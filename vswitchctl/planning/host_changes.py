@@ -66,7 +66,8 @@ def build_host_plan(
     Unreachable.
     """
     name = stored.topology.name
-    wiring = loop.preview.diff_devices(desired, netlink, ovs)
+    with loop.paused():
+        wiring = loop.preview.diff_devices(desired, netlink, ovs)
     changes = [c for c in wiring if c.owner.topology == name]
     released = {str(c.key) for c in changes if c.kind is Kind.TAP and c.action is Action.REMOVE}
     if released and vms is not None:
@@ -87,8 +88,9 @@ def build_host_plan(
         foreign += [
             f"meter {bridge}:{meter_id}" for meter_id in (meters.foreign if meters is not None else ())
         ]
-        observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
-        delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
+        with loop.paused():
+            observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
+            delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
         if delta:
             counts.append(
                 FlowCount(

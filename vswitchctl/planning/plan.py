@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
@@ -21,6 +22,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.tokens import acts_for_viewer
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_members
@@ -108,7 +110,7 @@ class Planner:
     """Checks proposed topologies and computes their plans.
 
     The class is thread-safe. The planner holds the reconcile loop's lock while it examines this host, but not
-    while it queries a remote switch.
+    while it queries a remote switch or compiles for a viewer.
     """
 
     def __init__(
@@ -137,8 +139,8 @@ class Planner:
         """Raise the errors of `prepare`, or Conflict if this host cannot implement the change."""
         intent = self._read_including(request.name)
         proposal = self._propose(request, intent)
-        with self._loop.paused():
-            self._desired(proposal.candidate, self._written_part(proposal), intent, self._read_host())
+        with self._holding_the_loop():
+            self._desired(proposal.candidate, self._written_part(proposal), intent)
         self._remote.plan(proposal.candidate, intent, flows=False)
 
     def plan(self, request: ChangeRequest, *, flows: bool = False, impact: bool = False) -> PlanView:
@@ -187,12 +189,11 @@ class Planner:
     ) -> PlanView:
         """Compare the proposed topology with the actual state of this host and its remote switches."""
         stored, candidate, declared = proposal.stored, proposal.candidate, self._written_part(proposal)
-        with self._loop.paused():
-            host = self._read_host()
-            desired = self._desired(candidate, declared, intent, host)
+        with self._holding_the_loop():
+            host, desired = self._desired(candidate, declared, intent)
             view = self._view(candidate, desired, host, flows=flows)
-            if impact:
-                view = with_impact(intent, renumbered, view, desired)
+        if impact:
+            view = with_impact(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
         feature_warnings = [
             text
@@ -220,21 +221,32 @@ class Planner:
         netlink = self._loop.preview.read_netlink(ovs)
         return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
+    def _holding_the_loop(self) -> AbstractContextManager[None]:
+        """Pause the loop for a whole plan, unless a viewer asks, for whom no change should have to wait."""
+        return nullcontext() if acts_for_viewer() else self._loop.paused()
+
     def _desired(
-        self, candidate: Stored, declared: Topology, intent: Intent, host: _HostSnapshot
-    ) -> DesiredState:
-        """Compute the devices and flows that this host needs for a proposed topology.
+        self, candidate: Stored, declared: Topology, intent: Intent
+    ) -> tuple[_HostSnapshot, DesiredState]:
+        """Read this host, and compute the devices and flows that it needs for a proposed topology.
 
         Raises Conflict if this host cannot implement the topology.
         """
-        stored = intent.get(declared.name)
-        refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
-        self._refuse(candidate, intent, host)
-        desired = filter_topology_flows(
-            compile_candidate(self._loop, candidate, host.ovs, host.netlink), declared.name
-        )
-        check_flows_supported(self._loop, candidate, desired, host.ovs)
-        return desired
+        stored, preview = intent.get(declared.name), self._loop.preview
+        with self._loop.paused():
+            host = self._read_host()
+            refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
+            self._refuse(candidate, intent, host)
+            compile_host = (
+                preview.detach_compiler(Compiler(self._apps), host.ovs, host.netlink)
+                if acts_for_viewer()
+                else partial(preview.compile, planned=declared.name)
+            )
+        compiled = compile_candidate(self._loop, compile_host, candidate, host.ovs, host.netlink)
+        desired = filter_topology_flows(compiled, declared.name)
+        with self._loop.paused():
+            check_flows_supported(self._loop, candidate, desired, host.ovs)
+        return host, desired
 
     def _view(
         self, candidate: Stored, desired: DesiredState, host: _HostSnapshot, *, flows: bool

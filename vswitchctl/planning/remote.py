@@ -15,6 +15,7 @@ from vswitchctl.model.meter import limits_packet_ins
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.tokens import acts_for_viewer
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.refuse import refuse_conflicts
@@ -77,6 +78,8 @@ class RemotePlanner:
         impact: bool,
         known: bool,
     ) -> PlanView:
+        if not known and acts_for_viewer():
+            return _unchecked_plan(candidate, switch)
         with reached as switch_loop:
             try:
                 ovs = switch_loop.ovs.read()
@@ -123,6 +126,17 @@ def _unreachable_plan(stored: Stored, switch: RemoteSwitch, error: RetryableErro
         f"the changes for the remote switch of node {_first_bridge(switch)} "
         f"are unknown: {error.message}; run "
         "'vswitchctl plan' again when the switch is reachable"
+    )
+    return PlanView(
+        topology=stored.topology.name, generation=stored.generation, changes=(), warnings=(warning,)
+    )
+
+
+def _unchecked_plan(stored: Stored, switch: RemoteSwitch) -> PlanView:
+    """Return the plan for a switch that is not stored yet, whose address a viewer could choose freely."""
+    warning = (
+        f"the remote switch of node {_first_bridge(switch)} was not checked, because the daemon connects "
+        "to a new address only for an operator"
     )
     return PlanView(
         topology=stored.topology.name, generation=stored.generation, changes=(), warnings=(warning,)

@@ -198,6 +198,9 @@ def _report_disconnected_nodes(inputs: StatusInputs) -> EntityStatus:
     }
 
 
+Compile = Callable[[Intent, ObservedOvs, ObservedNetlink], DesiredState]
+
+
 class HostState:
     """Reads a host's state and compiles its desired state, reusing the results for unchanged inputs.
 
@@ -325,6 +328,15 @@ class HostState:
         if self.uses.changed(desired.uplinks, ovs):
             desired = self.compile_ahead(intent, ovs, netlink)
         return desired
+
+    def detach_compiler(self, compiler: Compiler, ovs: ObservedOvs, netlink: ObservedNetlink) -> Compile:
+        """Return a function that compiles with the present facts in another cache, and so needs no lock."""
+        facts, contained = self._compiler_facts(ovs, netlink), ContainedCompiler(compiler, lambda _: None)
+
+        def compile_detached(intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
+            return contained.compile(intent, replace(facts, ofports=ovs.ofports), netlink, ovs, "")
+
+        return compile_detached
 
     def compile_ahead(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
         """Compile the desired state, using the cached list of NICs that the host itself uses.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from vswitchctl.compiler.compile import Compiler
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs
@@ -9,7 +10,7 @@ from vswitchctl.pipeline.flow_kinds import Kind as FlowKind
 from vswitchctl.reconcile.device_diff import WiringPlan
 from vswitchctl.reconcile.diff import Delta, diff_flows
 from vswitchctl.reconcile.flow_replica import FlowReplica
-from vswitchctl.reconcile.host_state import HostState
+from vswitchctl.reconcile.host_state import Compile, HostState
 
 
 class Preview:
@@ -46,6 +47,10 @@ class Preview:
         """
         self._state.expect(planned)
         return self._state.compile(intent, ovs, netlink)
+
+    def detach_compiler(self, compiler: Compiler, ovs: ObservedOvs, netlink: ObservedNetlink) -> Compile:
+        """Return a replacement for `compile` that may run while the loop is not paused."""
+        return self._state.detach_compiler(compiler, ovs, netlink)
 
     def diff_devices(self, desired: DesiredState, netlink: ObservedNetlink, ovs: ObservedOvs) -> WiringPlan:
         """Return the device changes that lead to the desired state."""

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import httpx
 import pytest
 
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import served_tls
 from vswitchctl.api.http.limits import MAX_VIEWER_BODY_BYTES, ApiLimits, Buckets, Slots, limits_of, site_of
-from vswitchctl.model.views.tokens import Role
+from vswitchctl.api.http.turns import WAITING_TURN, Turns
+from vswitchctl.model.views.api_requests import ORIGIN_HEADER
+from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.settings import Settings
 
 FEW = ApiLimits(rate=0.001, burst=3)
@@ -121,3 +125,37 @@ def test_every_limit_is_a_setting(monkeypatch: pytest.MonkeyPatch) -> None:
     for number, name in enumerate(("CONNECTIONS_PER_PEER", "RATE", "BURST", "CONCURRENT"), 5):
         monkeypatch.setenv(f"VSWITCHCTL_API_{name}", str(number))
     assert limits_of(Settings()) == ApiLimits(1, 2, 3, 4, 5, 6, 7, 8)
+
+
+def test_a_forwarded_request_counts_against_the_token_that_caused_it() -> None:
+    with served_tls(ApiLimits(rate=0.01, burst=2)) as api, api.host() as http:
+        token = api.tokens.create(NewToken(role=Role.VIEWER)).id
+        statuses = [
+            http.get("/hosts", headers={ORIGIN_HEADER: f"viewer {token}"}).status_code for _ in range(3)
+        ]
+        assert statuses == [200, 200, 429]
+        assert http.get("/hosts").status_code == 200, "the daemon's own requests still have room"
+        invented = [
+            http.get("/hosts", headers={ORIGIN_HEADER: f"viewer {name}"}).status_code for name in "ab"
+        ]
+        assert invented == [200, 429], "an unknown token counts against the host"
+
+
+def test_requests_of_one_caller_take_turns_but_a_waiting_one_does_not_block() -> None:
+    async def scenario() -> list[str]:
+        turns, order = Turns(), []
+
+        async def request(name: str, key: str, *, waits: bool = False) -> None:
+            async with turns.taken(key, waits=waits):
+                order.append(f"{name} starts")
+                await asyncio.sleep(2 * WAITING_TURN if waits else 0.01)
+                order.append(f"{name} ends")
+
+        await asyncio.gather(
+            request("a", "red"), request("w", "red", waits=True), request("b", "red"), request("c", "blue")
+        )
+        return order
+
+    order = asyncio.run(scenario())
+    assert order[:2] == ["a starts", "c starts"]
+    assert order.index("a ends") < order.index("w starts") < order.index("b starts") < order.index("w ends")

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.samples.pipeline_document import SAMPLE, compiled
 from vswitchctl.errors import InternalError
-from vswitchctl.model.flow import Flow, table_id, PartedTable
+from vswitchctl.model.flow import Flow, PartedTable, table_id
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline import tables
 from vswitchctl.pipeline.actions import clone, ct, output, resubmit

@@ -8,28 +8,30 @@ from __future__ import annotations
 import json
 import logging
 import math
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
 
 from fastapi import FastAPI
-from starlette.datastructures import Headers
+from starlette.datastructures import Headers, QueryParams
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from vswitchctl.api.dependencies import in_thread
+from vswitchctl.api.fan_out import waits
 from vswitchctl.api.http.limits import ApiLimits, Buckets, Slots, site_of, unread
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.sessions import Sessions
+from vswitchctl.api.http.turns import Turns
 from vswitchctl.api.problems import URN, problem_of, problem_response
 from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import TENANT_HEADER
-from vswitchctl.model.views.api_requests import ACTING
+from vswitchctl.model.views.api_requests import ACTING, ORIGIN_HEADER
 from vswitchctl.model.views.common import Problem
-from vswitchctl.model.views.tokens import Caller, Role, tenant_name
+from vswitchctl.model.views.tokens import CALLER, Caller, Role, tenant_name
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.plurals import counted
 
@@ -68,6 +70,7 @@ class Guard:
         self._warning_limiter = Buckets(MAX_WARNINGS_PER_SECOND, MAX_WARNING_BURST)
         self._concurrent = Slots(limits.concurrent)
         self._sessions = Sessions(tokens)
+        self._turns = Turns()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
@@ -92,7 +95,29 @@ class Guard:
             return
         scope["state"] = {**scope.get("state", {}), "caller": caller, "call": call}
         with self._session(caller, peer):
-            await self._app(scope, receive, _wrap_send_with_audit(send, caller, peer, scope, call))
+            async with self._turn(caller, scope) as end_turn:
+                await self._app(scope, receive, _watch_reply(send, end_turn, caller, peer, scope, call))
+
+    def _turn(self, caller: Caller, scope: Scope) -> AbstractAsyncContextManager[Callable[[], None]]:
+        """Queue all requests of a tenant, and the plans and traces of a viewer, until the reply begins.
+
+        A forwarded request has its own queue, or two hosts that ask each other would wait for each other.
+        """
+        role, token = caller.user
+        if caller.tenant is None and not (role is Role.VIEWER and token and scope["method"] == "POST"):
+            return nullcontext(lambda: None)
+        is_waiting = waits(QueryParams(scope["query_string"]).multi_items()) > 0
+        return self._turns.taken(f"{caller.tenant or token} {caller.host}", waits=is_waiting)
+
+    def _origin(self, headers: Headers) -> tuple[Role, str] | None:
+        """Return the user for whom another daemon asks. An invented token must not open a new account."""
+        role, _, token = headers.get(ORIGIN_HEADER, "").partition(" ")
+        if role not in tuple(Role):
+            return None
+        with suppress(VswitchctlError):
+            if token and self._tokens.valid(token):
+                return Role(role), token
+        return Role(role), ""
 
     def _known(self, peer: Peer, headers: Headers) -> Caller | Refusal:
         if peer.uid is not None:
@@ -100,7 +125,9 @@ class Guard:
         if peer.host:
             tenant = headers.get(TENANT_HEADER)
             name = None if tenant is None else tenant_name(tenant)
-            return Caller(f"host {peer.host}", Role.VIEWER, tenant=name, host=peer.host)
+            return Caller(
+                f"host {peer.host}", Role.VIEWER, tenant=name, host=peer.host, origin=self._origin(headers)
+            )
         try:
             return self._authenticate_token(peer, headers) or self._refuse_unauthenticated(
                 peer, "authorization" in headers
@@ -177,13 +204,14 @@ class Guard:
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
-        context_token = ACTING.set(caller.name)
+        name_token, caller_token = ACTING.set(caller.name), CALLER.set(caller)
         slot = self._concurrent.held(caller.account) if caller.account else nullcontext()
         try:
             with slot, self._sessions.entered(caller, peer):
                 yield
         finally:
-            ACTING.reset(context_token)
+            ACTING.reset(name_token)
+            CALLER.reset(caller_token)
 
 
 def calls_of(api: FastAPI) -> Calls:
@@ -258,9 +286,12 @@ def _check_permissions(caller: Caller, call: Call | None) -> Refusal | None:
     return Refusal(problem_of(error))
 
 
-def _wrap_send_with_audit(send: Send, caller: Caller, peer: Peer, scope: Scope, call: Call | None) -> Send:
+def _watch_reply(
+    send: Send, on_start: Callable[[], None], caller: Caller, peer: Peer, scope: Scope, call: Call | None
+) -> Send:
     async def watched(message: Message) -> None:
         if message["type"] == "http.response.start":
+            on_start()
             _audit(caller, peer, scope, call, message["status"])
         await send(message)
 

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.caller_parts import CallerParts
 from vswitchctl.diagnostics.inventory.endpoints import (
     interface_views,
     node_views,
@@ -36,7 +37,7 @@ from vswitchctl.diagnostics.inventory.views import (
 )
 from vswitchctl.errors import NotFound
 from vswitchctl.intent.full_replica import Database, read_including
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Recent
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.model.views.entities import GenerationView, NetworkView
@@ -68,7 +69,8 @@ class DeclaredService:
         self._here = store if here is None else here
         self._loop = loop
         self._part_peers = peers
-        self._owned = Latest(owned_by_tenants, layouts)
+        self._owned = Recent(owned_by_tenants, layouts)
+        self._parts, self._local_parts = CallerParts(), CallerParts()
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
@@ -81,7 +83,8 @@ class DeclaredService:
         The status covers only this host unless `everywhere` is set. Raise NotFound if the topology does not
         exist.
         """
-        return self._build_details([self.stored(name)], everywhere)[0]
+        stored = self.stored(name)
+        return self._build_details(self._parts.of({name: stored}) or [stored], everywhere)[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         """Return the details of all topologies. Each remote host receives at most one request."""
@@ -248,10 +251,10 @@ class DeclaredService:
         )
 
     def _each_local(self) -> list[Stored]:
-        return [stored for _, stored in sorted(self._here.read().items())]
+        return self._local_parts.of(self._here.read())
 
     def _each(self) -> list[Stored]:
-        return [stored for _, stored in sorted(self._declared.read().items())]
+        return self._parts.of(self._declared.read())
 
 
 def find(intent: Intent, name: str) -> Stored:

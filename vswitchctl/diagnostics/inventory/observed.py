@@ -8,6 +8,7 @@ from collections.abc import Callable
 import vswitchctl
 from vswitchctl.cluster.liveness import is_daemon_running
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import REPLY_TIMEOUT
 from vswitchctl.diagnostics.inventory.views import Statuses
@@ -156,7 +157,9 @@ class ObservedService(DeclaredService):
         with self._loop.paused():
             ofports = self._loop.ofports()
         views = []
-        for key, port in sorted(last_pass.desired.ovs.ports.items()):
+        hidden = {name for name, stored in self._here.read().items() if not concerns_caller(stored.topology)}
+        ports = last_pass.desired.ovs.ports.items()
+        for key, port in sorted(item for item in ports if item[1].owner.topology not in hidden):
             status, reason = states.of(port.owner)
             views.append(
                 PortView(

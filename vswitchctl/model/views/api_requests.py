@@ -17,6 +17,9 @@ MAX_WRITE_WAIT: Final = 3600.0
 The environment variable VSWITCHCTL_TIME_SCALE, which scales timeouts, does not affect this limit.
 """
 
+ORIGIN_HEADER: Final = "Vswitchctl-Origin"
+"""The HTTP header in which a daemon names the role and the token ID of the user for whom it asks."""
+
 UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
 """The HTTP header that names the unreachable hosts when a response combines data from several hosts.
 

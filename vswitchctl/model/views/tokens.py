@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
@@ -82,6 +83,7 @@ class Caller:
     - `token` is the ID of the caller's API token, if any.
     - `expires` is the Unix time at which the caller's access expires.
     - `host` is set if the caller is another host's daemon. Replies to a daemon contain only local data.
+    - `origin` is the role and the token ID of the user whose request that daemon forwards, if any.
     """
 
     name: str
@@ -90,11 +92,32 @@ class Caller:
     tenant: TenantName | None = None
     expires: int | None = None
     host: str = ""
+    origin: tuple[Role, str] | None = None
 
     @property
     def account(self) -> str:
         """Return the key under which the caller's requests are rate-limited, or '' if no limit applies."""
+        if self.host and self.origin is not None and self.origin[1]:
+            return f"token {self.origin[1]} through host {self.host}"
         return f"host {self.host}" if self.host else f"token {self.token}" if self.token else ""
+
+    @property
+    def user(self) -> tuple[Role, str]:
+        """Return the role and the token ID of whoever has caused the request."""
+        return self.origin or (self.role, self.token)
+
+
+CALLER: ContextVar[Caller | None] = ContextVar("caller", default=None)
+"""The caller of the current API request, or None while the daemon acts on its own.
+
+anyio copies this context variable into the worker threads that handle the request.
+"""
+
+
+def acts_for_viewer() -> bool:
+    """Check whether the current request comes from someone who must not hinder the operators."""
+    caller = CALLER.get()
+    return caller is not None and caller.user[0] is Role.VIEWER
 
 
 class CallerView(View):

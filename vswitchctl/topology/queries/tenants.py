@@ -18,8 +18,10 @@ from vswitchctl.model.topology import (
     Node,
     Router,
     Topology,
+    Uplink,
     link_name,
 )
+from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.vm_references import tenant_of
 
 
@@ -31,12 +33,15 @@ class TenantPart:
     - `ends` contains the tenant's interfaces as 'node:interface'.
     - `bridges` contains the bridges to which the tenant's nodes are linked.
     - `document` is the topology, reduced to the tenant's objects.
+    - `foreign_names` contains the names of other tenants' outside networks and of their uplinks, which the
+      tenant's own flows and faults mention.
     """
 
     entities: frozenset[str]
     ends: frozenset[str]
     bridges: frozenset[str]
     document: Topology
+    foreign_names: frozenset[str] = frozenset()
 
     def of(self, kind: str, names: Collection[str]) -> tuple[str, ...]:
         """Filter a list of object names, keeping only the tenant's objects.
@@ -69,6 +74,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     document = topology.model_copy(
         update={
             "description": "",
+            "hosts": {},
             "tenants": {tenant: topology.tenants[tenant]},
             "networks": networks,
             "nodes": nodes,
@@ -86,7 +92,23 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
         }
     )
     bridges = {end for link in links for end in link.ends} - ends.keys()
-    return TenantPart(frozenset(_entities(document, ends)), frozenset(ends), frozenset(bridges), document)
+    foreign_names = frozenset(_outside_names(topology, document)) - networks.keys() - nodes.keys()
+    return TenantPart(
+        frozenset(_entities(document, ends)),
+        frozenset(ends),
+        frozenset(bridges),
+        document,
+        frozenset(foreign_names),
+    )
+
+
+def _outside_names(topology: Topology, own: Topology) -> Iterator[str]:
+    for outside in {topology.routers[name].outside for name in own.routers} - own.networks.keys():
+        if outside is not None:
+            yield outside
+            for name in uplinks_of(topology, outside):
+                uplink = topology.nodes[name]
+                yield from (name, *(uplink.interfaces if isinstance(uplink, Uplink) else ()))
 
 
 def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:

@@ -1,0 +1,103 @@
+"""A viewer cannot make the daemon connect anywhere, and a tenant reads no names of other tenants."""
+
+from __future__ import annotations
+
+import json
+import select
+import socket
+import ssl
+
+import httpx
+import pytest
+
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.scenarios.nat import outside
+
+stack = fresh_stack
+
+TOPOLOGY = """
+name: shared
+tenants: {red: {}, blue: {}, site: {}}
+networks:
+  web: {tenant: red, subnets: [10.1.0.0/24], gateway: 10.1.0.1}
+  lan: {tenant: blue, subnets: [10.2.0.0/24], gateway: 10.2.0.1}
+  transit: {tenant: site, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
+routers:
+  red: {tenant: red, networks: [web], outside: transit, nat: 198.51.100.10,
+        routes: [{to: default, via: 198.51.100.1}], floating: {198.51.100.11: ro-red}}
+  blue: {tenant: blue, networks: [lan], outside: transit, nat: 198.51.100.20,
+         routes: [{to: default, via: 198.51.100.1}], forwards: [{port: 80, to: ro-blue}]}
+groups: {blues: {members: ["ro-blue:eth0"]}}
+acls:
+  web: [{direction: in, action: allow, protocol: tcp, ports: 80}]
+  lan: [{direction: in, action: allow, from: {group: blues}}]
+nodes:
+  ro-br: {kind: bridge}
+  wan-out: {kind: uplink, bridge: ro-br, interface: wan-out, network: transit}
+  ro-red: {kind: namespace, tenant: red, bridge: ro-br,
+           interfaces: {eth0: {network: web, ip: auto, acls: web}}}
+  ro-blue: {kind: namespace, tenant: blue, bridge: ro-br,
+            interfaces: {eth0: {network: lan, ip: auto, acls: lan}}}
+"""
+
+
+@pytest.fixture
+def client(stack, tmp_path):
+    """Yield a function that returns an API client with a new viewer token."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    stack.cli("pki", "init")
+    stack.cli("pki", "issue", "--here")
+    stack.env["VSWITCHCTL_API_LISTEN"] = address
+    stack.cli("down")
+    stack.cli("up")
+
+    def connect(*options: str) -> httpx.Client:
+        secret = stack.json("token", "create", "--role", "viewer", *options)["secret"]
+        context = ssl.create_default_context(cafile=stack.state_dir / "pki" / "ca.crt")
+        headers = {"Authorization": f"Bearer {secret}"}
+        return httpx.Client(base_url=f"https://{address}/api/v1", verify=context, headers=headers, timeout=60)
+
+    with outside():
+        (tmp_path / "shared.yaml").write_text(TOPOLOGY)
+        stack.apply(tmp_path / "shared.yaml")
+        yield connect
+        stack.cli("destroy", "shared", "--yes")
+
+
+def plan(http: httpx.Client, text: str):
+    reply = http.post(
+        "/topologies:plan?flows=true", content=text, headers={"Content-Type": "application/yaml"}
+    )
+    assert reply.status_code == 200, reply.text
+    return reply.json()
+
+
+def test_a_viewer_gets_the_same_plan_but_no_connection_to_a_new_switch(stack, client) -> None:
+    added = (
+        TOPOLOGY
+        + "  ro-new: {kind: namespace, tenant: red, bridge: ro-br, interfaces: {eth0: {network: web}}}\n"
+    )
+    with client() as viewer, stack.http() as root, socket.create_server(("127.0.0.1", 0)) as listener:
+        assert plan(viewer, added) == plan(root, added)
+        port = listener.getsockname()[1]
+        switch = f"{{kind: bridge, ovsdb: 'tcp:127.0.0.1:{port}', openflow: 'tcp:127.0.0.1:{port}'}}"
+        text = f"name: far\nnetworks: {{n: {{vlan: 5}}}}\nnodes:\n  tor: {switch}\n"
+        assert "only for an operator" in json.dumps(plan(viewer, text))
+        assert not select.select([listener], [], [], 0)[0]
+
+
+def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
+    lists = ("topologies", "topologies/shared", "map", "networks", "routers", "nodes", "interfaces", "ports")
+    with client("--tenant", "red") as tenant:
+        replies = {
+            path: tenant.get(f"/{path}")
+            for path in (*lists, "tenants", "links", "acls:summary", "groups", "flows", "health", "nat")
+        }
+        replies["trace"] = tenant.post("/trace", json={"source": "ro-red", "to": "198.51.100.1"})
+    for path, reply in replies.items():
+        assert reply.status_code == 200, (path, reply.text)
+        for name in ("blue", "transit", "wan-out"):
+            assert name not in reply.text, path
+    for path in ("topologies/shared", "map", "routers", "nodes", "interfaces", "ports", "links", "flows"):
+        assert "ro-red" in replies[path].text, path
