@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import select
 import socket
 import ssl
@@ -69,7 +70,7 @@ def plan(http: httpx.Client, text: str):
     reply = http.post(
         "/topologies:plan?flows=true", content=text, headers={"Content-Type": "application/yaml"}
     )
-    assert reply.status_code == 200, reply.text
+    assert reply.status_code == 200, reply.json()["findings"]
     return reply.json()
 
 
@@ -81,8 +82,10 @@ def test_a_viewer_gets_the_same_plan_but_no_connection_to_a_new_switch(stack, cl
     with client() as viewer, stack.http() as root, socket.create_server(("127.0.0.1", 0)) as listener:
         assert plan(viewer, added) == plan(root, added)
         port = listener.getsockname()[1]
-        switch = f"{{kind: bridge, ovsdb: 'tcp:127.0.0.1:{port}', openflow: 'tcp:127.0.0.1:{port}'}}"
-        text = f"name: far\nnetworks: {{n: {{vlan: 5}}}}\nnodes:\n  tor: {switch}\n"
+        switch = (
+            f"{{kind: bridge, host: hv1, ovsdb: 'tcp:127.0.0.1:{port}', openflow: 'tcp:127.0.0.1:{port}'}}"
+        )
+        text = f"name: far\nhosts: {{hv1: {{address: 192.0.2.1}}}}\nnodes:\n  tor: {switch}\n"
         assert "only for an operator" in json.dumps(plan(viewer, text))
         assert not select.select([listener], [], [], 0)[0]
 
@@ -98,6 +101,6 @@ def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
     for path, reply in replies.items():
         assert reply.status_code == 200, (path, reply.text)
         for name in ("blue", "transit", "wan-out"):
-            assert name not in reply.text, path
+            assert not re.findall(f".{{0,60}}{name}.{{0,20}}", reply.text), path
     for path in ("topologies/shared", "map", "routers", "nodes", "interfaces", "ports", "links", "flows"):
         assert "ro-red" in replies[path].text, path

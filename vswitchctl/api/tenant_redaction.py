@@ -22,7 +22,8 @@ def redact(view: V, names: Set[str]) -> V:
 
 @lru_cache(maxsize=256)
 def _pattern(names: frozenset[str]) -> re.Pattern[str]:
-    return re.compile(rf"(?<![\w.-])(?:{'|'.join(map(re.escape, names))})(?![\w-]|\.\w)")
+    words = "|".join(map(re.escape, names))  # Two hyphens separate the ends in the name of a link.
+    return re.compile(rf"(?:(?<=--)|(?<![\w.-]))(?:{words})(?:(?=--)|(?![\w-]|\.\w))")
 
 
 def _redact(value: Any, pattern: re.Pattern[str]) -> Any:

@@ -8,7 +8,7 @@ The records are called notes, and are stored in table Member. There are four kin
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
 UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
-(ovsdb-server(7), section 5.2.1), and RBAC prevents other hosts from deleting the first row.
+(ovsdb-server(7), section 5.2.1), and no other host may delete the first row.
 
 The column `network` of a note is empty. Older versions of vswitchctl ignore rows without a network, so notes
 need no change of the schema.
