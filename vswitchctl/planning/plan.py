@@ -222,7 +222,7 @@ class Planner:
         return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _holding_the_loop(self) -> AbstractContextManager[None]:
-        """Pause the loop for a whole plan, unless a viewer asks, for whom no change should have to wait."""
+        """Pause the loop for a whole plan, unless a viewer asks, because no change should wait for a viewer."""
         return nullcontext() if acts_for_viewer() else self._loop.paused()
 
     def _desired(

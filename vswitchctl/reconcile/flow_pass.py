@@ -27,6 +27,7 @@ from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.released_state import ReleasedState
 from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.similar_names import list_some
 
 NEW_BRIDGE_TIMEOUT = scaled(1.0)
 """The number of seconds to wait for a new bridge to appear before installing its flows.
@@ -37,9 +38,6 @@ and waits longer.
 
 MAX_PARALLEL_BRIDGES = 8
 """A reconcile pass updates the flows of at most this many bridges in parallel."""
-
-MAX_NAMED_USERS = 5
-"""The error of a bridge names at most this many blocked interfaces and routers."""
 
 
 class FlowPass:
@@ -458,10 +456,8 @@ class FlowPass:
                 self.pending[owner] = f"{owner.label} is blocked until conntrack zone {zone} has been flushed"
                 unflushed.append(owner.label)
         if unflushed:
-            more = len(unflushed) - MAX_NAMED_USERS
-            names = ", ".join(unflushed[:MAX_NAMED_USERS]) + (f" and {more} more" if more > 0 else "")
             cause = self.failures.get(bridge_owner, f"bridge '{bridge}': a conntrack zone is not flushed yet")
-            self.failures[bridge_owner] = f"{cause}. This blocks {names}"
+            self.failures[bridge_owner] = f"{cause}. This blocks {list_some(unflushed)}"
 
     def _reachable_bridges(self) -> list[str]:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]

@@ -149,7 +149,9 @@ class Isolation:
         line = line_of(self.stored, source.entity)
         return f"{source.summary} ({line})" if line else source.summary
 
-    def _view(self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str]) -> IsolationView:
+    def _view(
+        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str] = ()
+    ) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
             name

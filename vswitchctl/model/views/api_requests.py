@@ -18,7 +18,7 @@ The environment variable VSWITCHCTL_TIME_SCALE, which scales timeouts, does not 
 """
 
 ORIGIN_HEADER: Final = "Vswitchctl-Origin"
-"""The HTTP header in which a daemon names the role and the token ID of the user for whom it asks."""
+"""The HTTP header in which a daemon names the role and the token ID of the user behind a request."""
 
 UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
 """The HTTP header that names the unreachable hosts when a response combines data from several hosts.

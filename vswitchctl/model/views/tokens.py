@@ -103,7 +103,7 @@ class Caller:
 
     @property
     def user(self) -> tuple[Role, str]:
-        """Return the role and the token ID of whoever has caused the request."""
+        """Return the role and the token ID of the user that has caused the request."""
         return self.origin or (self.role, self.token)
 
 
@@ -115,7 +115,7 @@ anyio copies this context variable into the worker threads that handle the reque
 
 
 def acts_for_viewer() -> bool:
-    """Check whether the current request comes from someone who must not hinder the operators."""
+    """Check whether the current request comes from a read-only caller, which must not hinder operators."""
     caller = CALLER.get()
     return caller is not None and caller.user[0] is Role.VIEWER
 

@@ -45,7 +45,11 @@ def test_the_matrix_covers_unnamed_protocols_and_has_a_limit(monkeypatch: pytest
         matrix = api.http.get("/topologies/pair:reachability").json()
         (cell,) = [cell for cell in matrix["cells"] if matrix["groups"][cell["to"]]["acls"]]
         verdicts = zip(matrix["traffic"], cell["reaches"], strict=True)
-        assert [traffic["name"] for traffic, reaches in verdicts if reaches] == ["other protocols"]
+        assert [(traffic["name"], traffic["way"]) for traffic, reaches in verdicts if reaches] == [
+            ("other protocols", ""),
+            ("icmp", "link-local"),  # The rule for `icmp` does not match ICMPv6.
+            ("other protocols", "link-local"),
+        ]
         monkeypatch.setattr(routes, "MAX_MATRIX_GROUPS", 1)
         assert "select one tenant" in api.http.get("/topologies/pair:reachability").json()["remedy"]
         assert api.http.get("/topologies/pair:reachability?within=web1").status_code == 200
