@@ -329,6 +329,19 @@ def test_a_cold_move_keeps_the_address_and_the_last_host_leaves_no_rows(cluster:
     assert cluster.rows() == []
 
 
+@pytest.mark.parametrize("order", [("hv2", "hv3"), ("hv3", "hv2")], ids=["copy first", "holder first"])
+def test_two_hosts_with_rows_for_a_nic_renumber_it_alike(cluster: Cluster, order: tuple[str, str]) -> None:
+    """Otherwise the address of the running VM would change when the row of its former host goes."""
+    cluster.hosts["hv2"].set_state("running")
+    cluster.settle("hv2")
+    for subnet in ("10.2.0.", "10.1.0."):
+        cluster.catch_up(cluster.member)
+        cluster.member.write(load_text(TOPOLOGY.replace("10.1.0.", subnet)).require(), {})
+        cluster.settle(*order)
+        first, second = (row["ip"] for row in cluster.rows() if row["mac"] == MAC and row["network"])
+        assert first == second and first.startswith(subnet)
+
+
 def test_the_rows_of_an_older_version_are_locked_without_a_change(cluster: Cluster) -> None:
     before = cluster.everywhere()
     cluster.transact("hv3", {"op": "delete", "table": "Member", "where": [["network", "==", ""]]})

@@ -361,15 +361,25 @@ class _MemberRowBuilder:
         if reservation and not (former_addresses and former in self._reported):
             former_addresses = reservation.addresses
             pool.release(reservation.note, former_addresses)
+        # After a subnet has changed, all hosts with a row for the NIC must agree on its new address.
+        copies = [
+            address
+            for row in self._former[holder]
+            if row.host != self._host and row.network == nic.network and row in self._reported
+            for address in row.ip.split()
+        ]
+        kept = [*former_addresses, *copies]
         try:
             try:
-                return " ".join(pool.choose(holder, nic.mac, former_addresses)), ""
+                return " ".join(pool.choose(holder, nic.mac, kept)), ""
             except Conflict:  # The addresses of released NICs are used only if no other address is free.
                 for note, reserved in self.reservations.values():
                     pool.release(note, reserved)
-                return " ".join(pool.choose(holder, nic.mac, former_addresses)), ""
+                return " ".join(pool.choose(holder, nic.mac, kept)), ""
         except Conflict as error:
             return "", str(error)
+        finally:
+            pool.hold(holder, copies)
 
     def _network(self, name: str) -> NetworkAddresses:
         if name not in self._networks:

@@ -222,7 +222,7 @@ class Planner:
         return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _holding_the_loop(self) -> AbstractContextManager[None]:
-        """Pause the loop for a whole plan, unless a viewer asks, because no change should wait for a viewer."""
+        """Pause the loop for a whole plan, except for a viewer's plan, which must not delay a change."""
         return nullcontext() if acts_for_viewer() else self._loop.paused()
 
     def _desired(

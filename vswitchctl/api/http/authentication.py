@@ -110,7 +110,7 @@ class Guard:
         return self._turns.taken(f"{caller.tenant or token} {caller.host}", waits=is_waiting)
 
     def _origin(self, headers: Headers) -> tuple[Role, str] | None:
-        """Return the user behind the request of another daemon. An invented token must not open a new account."""
+        """Return the user behind another daemon's request. An invented token must not open a new account."""
         role, _, token = headers.get(ORIGIN_HEADER, "").partition(" ")
         if role not in tuple(Role):
             return None
