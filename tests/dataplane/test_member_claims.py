@@ -178,11 +178,15 @@ def test_a_nic_keeps_its_name_and_its_zone(cluster: Cluster, column: str) -> Non
 
 
 def test_a_certificate_cannot_delete_or_replace_the_rows_of_another_host(cluster: Cluster) -> None:
-    for row in cluster.rows():
+    before = cluster.rows()
+    for row in before:
         deletion = {"op": "delete", "table": "Member", "where": [["_uuid", "==", row["_uuid"]]]}
         insertion = {"op": "insert", "table": "Member", "uuid": row["_uuid"][1], "row": {"host": "hv1"}}
-        assert cluster.transact("hv1", deletion)[0]["error"] == "permission error"
+        assert cluster.transact("hv1", deletion) == [{"count": 0}]
+        by_host = {**deletion, "where": [["host", "==", row["host"]]]}
+        assert cluster.transact("hv1", by_host)[0]["error"] == "permission error"
         assert cluster.transact("hv1", insertion)[0]["error"] == "duplicate uuid"
+    assert cluster.rows() == before
 
 
 def test_a_daemon_cannot_take_a_vm_from_a_host_that_is_alive(cluster: Cluster) -> None:
@@ -267,9 +271,11 @@ def test_a_released_address_is_given_to_another_mac_last(cluster: Cluster) -> No
     nics = [
         JoiningNic("site", "web", "", f"new-{n}", f"new{n}", f"52:54:00:00:01:{n:02x}") for n in range(254)
     ]
+    cluster.catch_up(cluster.hosts["hv1"].store)
+    cluster.hosts["hv1"].store.report_members(nics[:100])  # One host's quota does not cover the subnet.
     for count in (253, 254):
         cluster.catch_up(store)
-        store.report_members(nics[:count])
+        store.report_members(nics[100:count])
         cluster.catch_up(store)
         addresses = {member.ip for member in store.read()["site"].members} - {""}
         assert (len(addresses), released in addresses) == (count, count == 254)
