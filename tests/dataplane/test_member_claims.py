@@ -20,7 +20,10 @@ from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.features.recovery.dead_hosts import Verdict
+from vswitchctl.features.recovery.finished_migrations import FinishedMigrations
 from vswitchctl.features.recovery.release import release_vm
+from vswitchctl.intent.member_notes import veto_note
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
@@ -222,7 +225,7 @@ def test_the_cluster_reassigns_a_vm_and_its_old_host_does_not_get_it_back(cluste
     new_host.store.report_guests([], [])
     recovered = [("hv2", DOMAIN, before[2], ["br2"], before[4])] * 3
     assert cluster.everywhere() == recovered
-    assert {row["host"] for row in cluster.rows()} == {"hv2"}
+    assert {row["host"] for row in cluster.rows() if row["problem"] != "veto"} == {"hv2"}
     cluster.settle()  # hv3 is back, and still runs the VM.
     assert cluster.everywhere() == recovered
 
@@ -286,6 +289,7 @@ def test_an_older_release_recovers_a_vm_after_the_loss_of_its_host(
 ) -> None:
     shorten_takeovers(monkeypatch, 1.0)
     interfaces = cluster.everywhere()[0][2]
+    cluster.transact("hv3", veto_note("hv3", "site").deletion())  # The lost host ran an older release too.
     cluster.hosts["hv2"].set_state("running")
     cluster.forge("hv2", since=1)
     cluster.settle("hv2")
@@ -300,6 +304,115 @@ def test_an_older_release_recovers_a_vm_after_the_loss_of_its_host(
     cluster.forge("hv1")
     cluster.settle("hv2", "hv3")
     assert cluster.nic(cluster.connect("hv1")) == recovered[0]
+
+
+def test_a_vm_stays_with_a_host_whose_daemon_is_stopped(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shorten_takeovers(monkeypatch, 0.0)
+    before = cluster.everywhere()
+    cluster.forge("hv1")
+    assert cluster.everywhere() == before
+    assert cluster.nic(cluster.connect("hv2")) == before[0]
+
+
+def seal(cluster: Cluster, checks: int = 2) -> None:
+    """Let a member check for finished migrations, without the pauses between the checks."""
+    worker = FinishedMigrations(cluster.member, cluster.member, lambda: True)
+    for _ in range(checks):
+        cluster.catch_up(cluster.member)
+        worker.seal()
+
+
+@pytest.mark.parametrize("way", ["live", "cold"])
+def test_a_host_cannot_take_back_a_joined_vm_after_the_seal(cluster: Cluster, way: str) -> None:
+    """After the live migration, hv3 keeps its row for ever instead of handing the locks over."""
+    old_rows = [row for row in cluster.rows() if row["host"] == "hv3"]
+    cluster.hosts["hv2"].set_state("running")
+    if way == "live":
+        cluster.settle("hv2")
+        cluster.hosts["hv3"].store.report_guests([Move("hv3", "site", "vm1", 1, "hv2", "br3")], [])
+    else:
+        cluster.hosts["hv3"].set_state("shut off")
+        cluster.settle()
+    moved, rows = cluster.everywhere("hv1", "hv2"), cluster.rows()
+    assert moved[0][0] == "hv2"
+    seal(cluster, checks=1)
+    assert cluster.rows() == rows, "a fresh migration can still fail"
+    seal(cluster)
+    assert cluster.everywhere("hv1", "hv2") == moved
+    assert {row["host"] for row in cluster.rows() if row["problem"] != "veto"} == {"hv2"}
+
+    own = [["host", "==", "hv3"]]
+    cluster.transact("hv3", *({"op": "delete", "table": table, "where": own} for table in ("Member", "Move")))
+    for row in old_rows:
+        columns = {name: value for name, value in row.items() if not name.startswith("_")}
+        cluster.transact("hv3", {"op": "insert", "table": "Member", "uuid": row["_uuid"][1], "row": columns})
+    cluster.hosts["hv3"].store.report_guests([Move("hv3", "site", "vm1", 9, "hv3", "br2")], [])
+    assert cluster.everywhere("hv1", "hv2") == moved
+    assert cluster.nic(cluster.connect("hv1")) == moved[0]
+
+
+MOVABLE = (
+    "  db: {kind: namespace, tenant: shop, movable: true, bridge: br1, interfaces: {eth0: {network: web}}}\n"
+)
+WITH_NAMESPACE = TOPOLOGY.replace("links:", f"{MOVABLE}links:")
+
+
+def write(cluster: Cluster, text: str) -> None:
+    cluster.catch_up(cluster.member)
+    cluster.member.write(load_text(text).require(), {})
+
+
+def move_namespace(cluster: Cluster, source: str, number: int, destination: str) -> None:
+    cluster.hosts[source].store.report_guests([Move(source, "site", "db", number, destination, "br1")], [])
+
+
+def host_of_namespace(cluster: Cluster) -> str:
+    cluster.catch_up(cluster.member)
+    return placement(cluster.member.read()["site"].topology)["db"]
+
+
+@pytest.mark.default
+def test_a_host_cannot_take_back_a_declared_node_after_the_seal(cluster: Cluster) -> None:
+    write(cluster, WITH_NAMESPACE)
+    move_namespace(cluster, "hv1", 1, "hv2")
+    seal(cluster)
+    assert not cluster.member.open_handovers()
+    cluster.hosts["hv1"].store.report_guests([], [])
+    assert host_of_namespace(cluster) == "hv2"
+    move_namespace(cluster, "hv1", 9, "hv1")
+    seal(cluster)
+    assert host_of_namespace(cluster) == "hv2"
+    move_namespace(cluster, "hv2", 10, "hv3")
+    assert host_of_namespace(cluster) == "hv3"
+
+
+@pytest.mark.parametrize("between", [TOPOLOGY, IMMOVABLE], ids=["deleted", "immovable"])
+def test_a_seal_does_not_outlive_its_migration(cluster: Cluster, between: str) -> None:
+    write(cluster, WITH_NAMESPACE)
+    move_namespace(cluster, "hv1", 1, "hv2")
+    seal(cluster)
+    write(cluster, between)
+    cluster.hosts["hv1"].store.report_guests([], [])
+    write(cluster, WITH_NAMESPACE)
+    assert host_of_namespace(cluster) == "hv1"
+
+
+def test_a_node_stays_in_place_when_a_host_on_its_way_leaves_the_topology(cluster: Cluster) -> None:
+    write(cluster, WITH_NAMESPACE)
+    move_namespace(cluster, "hv1", 1, "hv2")
+    move_namespace(cluster, "hv2", 2, "hv3")
+    text = WITH_NAMESPACE
+    for part in (
+        " hv2: {address: 192.0.2.2},",
+        "  br2: {kind: bridge, host: hv2}\n",
+        " {ends: [br2, mesh]},",
+    ):
+        text = text.replace(part, "")
+    write(cluster, text)
+    cluster.hosts["hv2"].store.report_guests([], [])
+    assert host_of_namespace(cluster) == "hv3"
 
 
 def test_a_waiting_forgery_gains_nothing_from_migrations(

@@ -7,7 +7,7 @@ If the owner dies, the cluster transfers the owner's locks (see `recovery_comman
 
 Each claim has a sequence number (`Member.since`). To take over a VM from a failed owner, a release before
 0.7.0 writes a lower number than the owner's. Such a takeover succeeds unless the owner objects within
-TAKEOVER_TIMEOUT.
+TAKEOVER_TIMEOUT. Since release 0.9.0, the owner objects in advance with a veto.
 
 Older releases of vswitchctl write no locks. If a VM has no lock, the claim with the lowest number wins.
 """
@@ -22,7 +22,17 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
-from vswitchctl.intent.member_notes import ADDRESS, MAC, NAME, VM, ZONE, Notes, dispute_note, lock_subjects
+from vswitchctl.intent.member_notes import (
+    ADDRESS,
+    MAC,
+    NAME,
+    VM,
+    ZONE,
+    Notes,
+    dispute_note,
+    lock_subjects,
+    veto_note,
+)
 from vswitchctl.model.state.members import Member, RefusedClaim, node_name
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Interface, Vm
@@ -149,6 +159,8 @@ class Claims:
                 self._report_unused_lock(chain[0], f"{VM} {domain}", rows[0])
             return min(since, key=lambda host: (since[host], host))
         holder = chain[-1]
+        if veto_note(holder, topology) in self._notes.all:
+            return holder
         due = {
             host: self._clock.due_at(Takeover(topology, domain, holder, host, since[host]))
             for host in since

@@ -10,7 +10,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from vswitchctl.intent.member_claims import Claims, earliest_since
-from vswitchctl.intent.member_notes import LOCK, Note, Notes, dispute_note, handover_note, lock_subjects
+from vswitchctl.intent.member_notes import (
+    LOCK,
+    Note,
+    Notes,
+    dispute_note,
+    handover_note,
+    lock_subjects,
+    veto_note,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +40,9 @@ class OwnNotes:
     def desired(self) -> set[Note]:
         """Return all VM ownership records that this host should have in the database."""
         handovers = {note.domain: note for note in self._handovers()}
-        return {*handovers.values(), *self._locks(handovers), *self._disputes()}
+        has_nics = any(row.host == self.host for row in self.claims.rows)
+        vetoes = [veto_note(self.host, self.topology)] if has_nics else []
+        return {*handovers.values(), *self._locks(handovers), *self._disputes(), *vetoes}
 
     def _handovers(self) -> Iterator[Note]:
         """Yield a record that names the new owner of each VM that has left this host.

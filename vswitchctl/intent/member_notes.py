@@ -1,9 +1,10 @@
 """Record which host owns each VM that joined a network through libvirt.
 
-The records are called notes, and are stored in table Member. There are four kinds:
+The records are called notes, and are stored in table Member. There are five kinds:
 - A lock reserves a value, such as an IP address, for a VM.
 - A handover passes a VM to another host.
 - A dispute rejects another host's claim on a VM.
+- A veto rejects all claims on a host's VMs in advance, so that it holds while the host's daemon is stopped.
 - A reservation keeps the IP addresses of a released NIC for the NIC's MAC address.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
@@ -27,7 +28,8 @@ from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import CLUSTER
 
-LOCK, HANDOVER, DISPUTE, RESERVATION, VOID = "lock", "handover", "dispute", "reservation", "void"
+LOCK, HANDOVER, DISPUTE, VETO = "lock", "handover", "dispute", "veto"
+RESERVATION, VOID = "reservation", "void"
 """The kinds of VM ownership records in the database. See `Note`.
 
 VOID marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves.
@@ -42,10 +44,11 @@ _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 class Note(NamedTuple):
     """A database record that `host` has written about the ownership of a VM.
 
-    `domain` is the UUID of the VM. There are four kinds of records:
+    `domain` is the UUID of the VM. There are five kinds of records:
     - A lock reserves the value `subject`, such as an IP address, for the VM.
     - A handover passes the VM to `other_host`.
     - A dispute states that `host` has the VM, so the current rows of `other_host` give no right to it.
+    - A veto names no VM, and states that no row of another host gives a right to any VM of `host`.
     - A reservation lists a network, a MAC address and its IP addresses in `subject`.
     """
 
@@ -86,6 +89,11 @@ def dispute_note(host: str, topology: str, domain: str, claimant: str, since: in
     The record applies only to the takeover attempt with the sequence number `since`.
     """
     return Note(host, topology, DISPUTE, f"{DISPUTE} {domain} {claimant} {since}", domain, claimant)
+
+
+def veto_note(host: str, topology: str) -> Note:
+    """Return the record with which `host` refuses every takeover of its VMs in a topology."""
+    return Note(host, topology, VETO, VETO, "")
 
 
 def reservation_note(nic: Member) -> Note:

@@ -61,6 +61,12 @@ def handover(tables: Any, move: Move) -> str:
     return next((str(uuid) for uuid, row in tables[MOVE].rows.items() if _decode_move(row) == move), "")
 
 
+def move_ids(tables: Any, topology: str) -> Mapping[Move, str]:
+    """Map each stored migration of a topology to the UUID of its row."""
+    rows = tables[MOVE].rows.items()
+    return {_decode_move(row): str(uuid) for uuid, row in rows if row.topology == topology}
+
+
 def _decode_move(row: Any) -> Move:
     return Move(*(getattr(row, column) for column in Move._fields))
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from vswitchctl.intent.assignments import assign_joined_vm, assign_node, delete_rows, guard_column
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.member_notes import DISPUTE, HANDOVER, LOCK, read_notes, reservation_note
+from vswitchctl.intent.member_notes import read_notes, reservation_note
 from vswitchctl.intent.member_rows import guard_unchanged_members
 from vswitchctl.intent.own_rows import moves, read_arrivals, read_members
 from vswitchctl.intent.replica import Replica
@@ -19,23 +20,11 @@ from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 from vswitchctl.model.topology import Vm
-from vswitchctl.topology.queries.current_hosts import find_current_host, find_declared_switches
-
-
-def _where(**columns: object) -> list[list[object]]:
-    return [[name, "==", value] for name, value in columns.items()]
-
-
-def _delete(table: str, **columns: object) -> Operation:
-    return {"op": "delete", "table": table, "where": _where(**columns)}
-
-
-def _guard(table: str, column: str, values: Collection[object], **columns: object) -> Operation:
-    """Return an operation that aborts the transaction unless the matching rows have exactly these values."""
-    return {
-        "op": "wait", "table": table, "timeout": 0, "where": _where(**columns),
-        "columns": [column], "until": "==", "rows": [{column: value} for value in set(values)],
-    }  # fmt: skip
+from vswitchctl.topology.queries.current_hosts import (
+    find_current_host,
+    find_declared_switches,
+    next_move_number,
+)
 
 
 class ReassignVmCommand(IntentCommand):
@@ -66,31 +55,14 @@ class ReassignVmCommand(IntentCommand):
         vm_moves = [move for move in moves(tables).get(topology, ()) if move.node == node]
         if find_current_host(vm_moves, home, base) != self._dead_host:
             return []
-        numbers = [move.number for move in vm_moves]
-        operations = [
-            _guard(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node),
-            _guard(MOVE, "number", numbers, topology=topology, node=node),
-            _delete(MOVE, host=CLUSTER, topology=topology, node=node),
-        ]
+        guard = guard_column(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node)
         if node in stored.declared.nodes or home == new_host:
-            move = Move(CLUSTER, topology, node, max(numbers, default=0) + 1, new_host, base)
-            return [*operations, {"op": "insert", "table": MOVE, "row": move._asdict()}]
+            move = Move(CLUSTER, topology, node, next_move_number(vm_moves, home, base), new_host, base)
+            return [guard, *assign_node(move, vm_moves)]
         hosts = {row.host for row in read_members(tables)[topology] if row.domain == vm.domain}
         if new_host not in hosts:  # The new host must first copy the VM's addresses into its own rows.
             return []
-        return [*operations, *self._transfer_locks(vm.domain, hosts)]
-
-    def _transfer_locks(self, domain: str, hosts: set[str]) -> Iterator[Operation]:
-        """Make the new host the holder of a VM that joined by name. The locks are never free in between."""
-        new_host, topology = self._arrival[:2]
-        yield _guard(MEMBER, "host", hosts, topology=topology, domain=domain)
-        for host in hosts - {new_host}:
-            yield _delete(MEMBER, host=host, topology=topology, domain=domain)
-        notes = {"topology": topology, "network": "", "name": domain}
-        for kind in (HANDOVER, DISPUTE):
-            yield _delete(MEMBER, **notes, problem=kind)
-        locks = _where(**notes, problem=LOCK)
-        yield {"op": "update", "table": MEMBER, "where": locks, "row": {"host": new_host}}
+        return [guard, *assign_joined_vm(new_host, topology, node, vm.domain, vm_moves, hosts)]
 
 
 class ReleaseNicsCommand(IntentCommand):
@@ -107,14 +79,14 @@ class ReleaseNicsCommand(IntentCommand):
                 txn.add_op(guard)
         intent, notes = self._replica.intent(), read_notes(tables)
         for nic in self._nics:
-            txn.add_op(_delete(MEMBER, topology=nic.topology, domain=nic.domain))
-            txn.add_op(_delete(MEMBER, topology=nic.topology, network="", name=nic.domain))
+            txn.add_op(delete_rows(MEMBER, topology=nic.topology, domain=nic.domain))
+            txn.add_op(delete_rows(MEMBER, topology=nic.topology, network="", name=nic.domain))
             nodes = intent[nic.topology].topology.nodes.values() if nic.topology in intent else ()
             # The MAC address of a refused NIC may belong to another VM, which must keep its IP addresses.
             if not any(isinstance(vm, Vm) and vm.domain == nic.domain and nic.mac in vm.nics for vm in nodes):
                 continue
             # A waiting replacement VM has other addresses. Its host writes the deleted row again.
-            txn.add_op(_delete(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
+            txn.add_op(delete_rows(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
             reservations = notes[nic.topology].reservations if nic.topology in notes else {}
             if earlier := reservations.get((nic.network, nic.mac)):
                 txn.add_op(earlier.note.deletion())
@@ -152,7 +124,7 @@ class PruneRecoveriesCommand(IntentCommand):
                     find_current_host(vm_moves, home, move.base) == home
                     and all(other.host != home for other in vm_moves)
                 ):
-                    yield _delete(MOVE, **move._asdict())
+                    yield delete_rows(MOVE, **move._asdict())
 
     def _used_reservations(self) -> Iterator[Operation]:
         tables = self._replica.tables

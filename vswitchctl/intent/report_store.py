@@ -13,6 +13,7 @@ from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
 from vswitchctl.intent.own_rows import LocalHandovers, handover, moves, read_arrivals
 from vswitchctl.intent.recovery_commands import PruneRecoveriesCommand, ReassignVmCommand, ReleaseNicsCommand
+from vswitchctl.intent.seals import SealCommand, select_open_handovers
 from vswitchctl.intent.status_commands import (
     ForgetHostCommand,
     OwnRowsCommand,
@@ -175,6 +176,22 @@ class ReportStore(IntentClient):
     def prune_recoveries(self) -> None:
         """Delete the obsolete rows of `reassign_vm` and `release_nics`. Raises Unreachable and ApplyError."""
         command = PruneRecoveriesCommand(self._replica)
+        with self._reading():
+            done = command.done
+        if not done:
+            self._connection.execute(command)
+
+    def open_handovers(self) -> Mapping[str, Set[str]]:
+        """Return the rows of the handovers that may lack a seal, for all topologies. Raises Unreachable."""
+        with self._connection.idl.identity.shown():
+            return select_open_handovers(self._connection.idl.server)
+
+    def seal_handovers(self, topology: str, old_rows: Set[str]) -> None:
+        """Make the handovers in `old_rows` final. Only a cluster member may do this.
+
+        Raises Unreachable and ApplyError.
+        """
+        command = SealCommand(self._replica, topology, old_rows)
         with self._reading():
             done = command.done
         if not done:

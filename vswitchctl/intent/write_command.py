@@ -49,6 +49,7 @@ from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_decoding import row_sources, sources_of
 from vswitchctl.intent.row_diff import Operation, operations, revision_guard
 from vswitchctl.intent.rows import Part
+from vswitchctl.intent.seals import follow_change
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.text_rows import EncryptedText, text_operations
 from vswitchctl.intent.write_log import Outcome, UserWrite
@@ -143,6 +144,8 @@ class WriteCommand(UserWrite):
         if before is not None and is_new:
             transaction += freed_operations(tables, before, prepared.freed, generation)
             transaction += await_removal(self._replica, self._name, before.hosts - after.hosts, generation)
+            if not change.is_policy_only:
+                transaction += follow_change(self._replica, before.topology, after.topology)
         if self._request.text is not None and (is_new or (past is not None and past.fits(generation))):
             transaction += text_operations(self._request.text, generation, past)
         if old_rows is None:

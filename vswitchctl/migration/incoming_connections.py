@@ -27,6 +27,7 @@ from vswitchctl.features.conntrack.transfer import connection_table, request_con
 from vswitchctl.logs import about
 from vswitchctl.migration.history import MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
+from vswitchctl.migration.timeline import find_last_handover
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent, Stored
@@ -137,7 +138,7 @@ class ConnectionReceiver:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
                 # `arrivals` lists only VMs, so check whether a network namespace has just moved to this host.
-                last_move = max(guest.moves, key=lambda move: move.number, default=None)
+                last_move = find_last_handover(guest)
                 if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
                 source = last_move.host

@@ -50,4 +50,6 @@ def migrating_namespaces(
         current = intent[name].topology
         links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
         ported = all(Owner(name, f"links/{link_name(link)}") in made for link in links)
-        yield Guest(name, node, home, base, state, ported, node_moves, arrivals, tenant=namespace.tenant)
+        yield Guest(
+            name, node, home, base, state, ported, node_moves, arrivals, "", namespace.tenant, topology.hosts
+        )

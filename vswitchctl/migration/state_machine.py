@@ -31,7 +31,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
-from vswitchctl.topology.queries.current_hosts import find_current_host
+from vswitchctl.topology.queries.current_hosts import find_current_host, find_last_move, next_move_number
 
 
 class GuestState(Enum):
@@ -52,6 +52,7 @@ class Guest:
     - `base` is the VM's bridge according to the topology file.
     - `ported` is true if all NICs of the VM have switch ports on this host.
     - `moves` and `arrivals` are the reports that the hosts have published about the VM's migrations.
+    - `hosts` are the hosts of the topology.
     """
 
     topology: str
@@ -64,6 +65,7 @@ class Guest:
     arrivals: tuple[Arrival, ...] = ()
     domain: str = ""
     tenant: str = ""
+    hosts: Collection[str] = ()
 
     @property
     def at(self) -> str:
@@ -108,10 +110,12 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
     own_move = next((move for move in guest.moves if move.host == host and move.base == guest.base), None)
     if guest.state is GuestState.UNKNOWN:
         return own_move
+    if host == guest.home and guest.hosts and guest.at not in guest.hosts:
+        return None  # A host that has left the topology would never hand the VM over.
     if guest.at == host:
         candidates = _destination_candidates(host, guest)
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
-            number = 1 + max((move.number for move in guest.moves), default=0)
+            number = next_move_number(guest.moves, guest.home, guest.base)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
         # Leave the migration record unchanged while the VM is paused for a migration.
         # Avoid database writes during a VM's downtime, because every host must process them.
@@ -131,10 +135,8 @@ def _may_resume(host: str, guest: Guest) -> bool:
     """
     if any(arrival.host == host for arrival in guest.arrivals):
         return False
-    last_number = max((move.number for move in guest.moves), default=0)
-    return guest.ported and any(
-        move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves
-    )
+    last_move = find_last_move(guest.moves, guest.home, guest.base)
+    return guest.ported and last_move is not None and last_move.host == host
 
 
 def _destination_candidates(host: str, guest: Guest) -> list[str]:

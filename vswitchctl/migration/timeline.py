@@ -49,9 +49,9 @@ def is_migrating_to(guest: Guest, host: str) -> bool:
 
 
 def find_last_handover(guest: Guest) -> Move | None:
-    """Return the VM's latest migration to its current host, or None."""
+    """Return the VM's latest migration to its current host, or None. The source's record beats its seal."""
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
-    return max(valid, key=lambda move: move.number, default=None)
+    return max(valid, key=lambda move: (move.number, move.host), default=None)
 
 
 def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:

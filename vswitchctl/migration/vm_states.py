@@ -100,8 +100,9 @@ class VmStateReader:
                 state, plugged_macs = statuses.get(vm.domain, missing_status)
                 reports = moves_of.get(key, ()), arrivals_of.get(key, ())
                 has_ports = plugged_macs.issuperset(vm.nics)
+                hosts = documents[key[0]].hosts
                 guests.append(
-                    Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain, vm.tenant)
+                    Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain, vm.tenant, hosts)
                 )
         self._tracked = {
             key

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
-from vswitchctl.topology.queries.current_hosts import find_current_host
+from vswitchctl.topology.queries.current_hosts import find_current_host, find_last_move
 
 HOSTS = ("hv1", "hv2", "hv3")
 
@@ -61,6 +61,12 @@ class World:
             self.said[CLUSTER] = DesiredReports(frozenset([move]), frozenset())
         elif self.at == "hv1" and not self.said["hv1"].moves:
             self.said.pop(CLUSTER, None)
+
+    def seal(self) -> None:
+        """Make the last migration final, as a member does after a while."""
+        move = find_last_move([move for one in self.said.values() for move in one.moves], "hv1", "br1")
+        if move is not None:
+            self.said[CLUSTER] = DesiredReports(frozenset([move._replace(host=CLUSTER)]), frozenset())
 
     def begin(self, source: str, target: str) -> None:
         """libvirt has made the guest there, and copies its memory."""

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.simulation.migration_world import HOSTS, World
-from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports
-from vswitchctl.model.state.migrated_vms import Arrival, Move
+from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
+from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 
 
 def test_it_is_handed_over_when_it_stands_still_and_not_before() -> None:
@@ -206,3 +206,49 @@ def test_it_ends_up_where_it_runs(data: st.DataObject) -> None:
     assert sum(len(one.moves) for one in world.said.values()) <= len(HOSTS)
     for before, after in pairwise([world.said, (world.settle(), world.said)[1]]):
         assert before == after, "who has nothing new to say says the same"
+
+
+@given(st.data())
+def test_a_seal_at_any_moment_does_not_keep_a_vm_from_where_it_runs(data: st.DataObject) -> None:
+    """A migration can stay paused for longer than a seal waits, and fail afterwards."""
+    world, at = World(), "hv1"
+    for _ in range(data.draw(st.integers(1, 6))):
+        target = data.draw(st.sampled_from([host for host in HOSTS if host != at]))
+        fails = data.draw(st.booleans())
+        for step in (world.begin, world.switch, world.fail if fails else world.finish):
+            step(at, target)
+            for host in data.draw(st.lists(st.sampled_from([*HOSTS, CLUSTER]), max_size=5)):
+                world.seal() if host == CLUSTER else world.look(host)
+        at = at if fails else target
+        world.settle()
+        assert world.at == at
+
+
+@given(st.lists(st.sampled_from(HOSTS), min_size=1, max_size=6), st.data())
+def test_no_earlier_host_gets_a_vm_back_after_the_seal(way: list[str], data: st.DataObject) -> None:
+    world, at = World(), "hv1"
+
+    def migrate(source: str, target: str) -> None:
+        for step in (world.begin, world.switch, world.finish) if source != target else ():
+            step(source, target)
+            world.settle()
+
+    for target in way:
+        migrate(at, target)
+        at = target
+    world.seal()
+    world.settle()
+    thief, honest = data.draw(st.permutations([host for host in HOSTS if host != at]))
+    numbers = data.draw(st.lists(st.sampled_from([1, 2, 3, 99, (1 << 62) - 1, (1 << 63) - 1]), max_size=1))
+    forged = frozenset(Move(thief, "t", "db", number, thief, "br1") for number in numbers)
+    world.said[thief], world.dead = DesiredReports(forged, frozenset()), {thief}
+    assert world.at == at
+    migrate(at, honest)
+    assert world.at == honest
+    assert all(move.number < 1 << 63 for reports in world.said.values() for move in reports.moves)
+
+
+def test_the_first_host_takes_a_vm_back_from_a_host_that_has_left_the_topology() -> None:
+    away = Move("hv1", "site", "db", 1, "hv3", "br1")
+    guest = Guest("site", "db", "hv1", "br1", GuestState.ABSENT, False, (away,), hosts=("hv1", "hv2"))
+    assert not desired_reports("hv1", [guest]).moves

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.features.recovery.dead_hosts import DeadHosts
 from vswitchctl.features.recovery.duplicate_vms import DuplicateVms
+from vswitchctl.features.recovery.finished_migrations import FinishedMigrations
 from vswitchctl.features.recovery.release import release_vm
 from vswitchctl.features.recovery.restarted_vms import RestartedVms
 from vswitchctl.features.recovery.saved_intent import SavedIntent
@@ -43,4 +44,5 @@ class Recovery:
         for worker in (duplicates, restarted):
             context.subscribe(worker.wake)
             yield worker
+        yield FinishedMigrations(store, self._store, lambda: self._dead_hosts.is_member)
         yield SavedIntent(store, context.loop, self._state_dir, duplicates.require_admission)

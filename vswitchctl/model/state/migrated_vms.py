@@ -14,8 +14,8 @@ Any other host must write the name from its certificate into that column, so it 
 class Move(NamedTuple):
     """A database record of one migration of a VM or namespace. Migrations are numbered from 1.
 
-    The record is valid only while the topology file links the VM to the bridge `base`. If the VM was
-    restarted after the death of its host, `host` is CLUSTER.
+    The record is valid only while the topology file links the VM to the bridge `base`. `host` is CLUSTER if
+    the VM was restarted after the death of its host, or if the record seals the migration with its number.
     """
 
     host: str

@@ -2,15 +2,16 @@
 
 Only the source host is trusted to report a migration. Otherwise, a compromised host could steal a VM's
 traffic by claiming that the VM had moved there. If the source host is dead, the cluster reports the move.
+A report of the cluster also ends the trust in all earlier hosts of the VM.
 """
 
 from __future__ import annotations
 
 from collections import ChainMap, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts, placement
@@ -31,6 +32,9 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.topology.object_reuse import SectionReuse
+
+MAX_UNTRUSTED_NUMBER: Final = 1 << 62
+"""A higher number of an ignored migration is not continued, or any host could make the next one overflow."""
 
 
 class _MigratedLayout(NamedTuple):
@@ -118,17 +122,32 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
     return _MigratedLayout(nodes, tuple(links), declared, frozenset(former), all_moves)
 
 
-def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
-    """Follow the recorded migrations of a VM or namespace, and return its current host.
+def find_last_move(moves: Iterable[Move], home: str, base: str) -> Move | None:
+    """Follow the recorded migrations of a VM or namespace, and return the one that led to its current host.
 
-    `home` and `base` are the node's host and bridge according to the topology file. A migration is ignored if
-    the node never ran on the migration's source host.
+    `home` and `base` are the node's host and bridge according to the topology file. The search starts at the
+    cluster's record, or else at `home`, and ignores the hosts on which the node has not run since then.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
-    visited_hosts = {home, CLUSTER}
-    while reached := {move.to for move in valid if move.host in visited_hosts} - visited_hosts:
+    start = next((move for move in valid if move.host == CLUSTER), None)
+    later = valid if start is None else [move for move in valid if move.number > start.number]
+    visited_hosts = {home if start is None else start.to}
+    while reached := {move.to for move in later if move.host in visited_hosts} - visited_hosts:
         visited_hosts |= reached
-    return next((move.to for move in valid if move.host in visited_hosts), home)
+    return next((move for move in later if move.host in visited_hosts), start)
+
+
+def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
+    """Return the host to which the recorded migrations of a VM or namespace have led."""
+    move = find_last_move(moves, home, base)
+    return home if move is None else move.to
+
+
+def next_move_number(moves: Collection[Move], home: str, base: str) -> int:
+    """Return the number of a node's next migration. Ignored records count too, as they may become valid."""
+    last = find_last_move(moves, home, base)
+    numbers = (move.number for move in moves if move is last or move.number < MAX_UNTRUSTED_NUMBER)
+    return 1 + max(numbers, default=0)
 
 
 def find_declared_switches(topology: Topology) -> Mapping[str, str]:

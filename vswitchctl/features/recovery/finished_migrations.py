@@ -1,0 +1,47 @@
+"""Seal the migrations that can no longer fail. `intent/seals.py` explains the purpose of a seal."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Set
+from typing import Final
+
+from vswitchctl.errors import ApplyError
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.time_scale import scaled
+from vswitchctl.worker import Worker
+
+LOG = logging.getLogger(__name__)
+
+SEAL_INTERVAL: Final = scaled(60.0)
+"""A handover is sealed when two checks that lie this many seconds apart have both found it."""
+
+
+class FinishedMigrations(Worker):
+    """Seals old handovers. The worker does nothing unless this host is a member."""
+
+    def __init__(
+        self, local_store: IntentDatabase, site_store: Database, is_member: Callable[[], bool]
+    ) -> None:
+        super().__init__("sealing of finished migrations", self.seal)
+        self._local_store = local_store
+        self._site_store = site_store
+        self._is_member = is_member
+        self._seen: Mapping[str, Set[str]] = {}
+
+    def seal(self) -> float:
+        """Seal the handovers that the previous call has seen, and return the seconds until the next call."""
+        # The worker retries sooner after an error, and must not take a fresh handover for an old one then.
+        before, self._seen = self._seen, {}
+        if not (self._local_store.connected and self._is_member()):
+            return SEAL_INTERVAL
+        now = self._local_store.open_handovers()
+        for topology in sorted(now.keys() & before.keys()):
+            store = self._local_store if topology in self._local_store.read() else self._site_store
+            try:
+                store.seal_handovers(topology, now[topology] & before[topology])
+            except ApplyError as error:
+                LOG.warning("topology '%s': cannot seal the finished migrations: %s", topology, error)
+        self._seen = now
+        return SEAL_INTERVAL

@@ -1,0 +1,125 @@
+"""Seal finished migrations, so that a host cannot take back a VM or a namespace that has left it.
+
+Until then, the source host may withdraw its handover, because the migration can still fail.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
+from typing import Any
+
+from vswitchctl.drivers.processes.database_copy import transact
+from vswitchctl.intent.assignments import assign_joined_vm, assign_node, delete_rows
+from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.member_notes import HANDOVER, NO_NOTES, read_notes
+from vswitchctl.intent.own_rows import move_ids, read_members
+from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import Operation, revision_guard
+from vswitchctl.intent.schema_file import DATABASE
+from vswitchctl.intent.tables import MEMBER, MOVE
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.migrated_vms import CLUSTER, Move
+from vswitchctl.model.topology import Topology, Vm, may_move
+from vswitchctl.topology.queries.current_hosts import find_declared_switches, find_last_move
+
+
+def select_open_handovers(server: str) -> Mapping[str, Set[str]]:
+    """Return the UUIDs of the rows of handovers that may lack a seal, by topology. Raises Unreachable.
+
+    The function asks the server, because a member does not replicate the topologies of other hosts.
+    """
+    is_handover = [["network", "==", ""], ["problem", "==", HANDOVER]]
+    selects: list[Operation] = [
+        {"table": MOVE, "where": [], "columns": ["_uuid", "host", "topology", "node", "number"]},
+        {"table": MEMBER, "where": is_handover, "columns": ["_uuid", "topology"]},
+    ]
+    replies = transact(server, DATABASE, [{"op": "select", **select} for select in selects])
+    moves, notes = (reply["rows"] for reply in replies)
+    sealed = {(row["topology"], row["node"]): row["number"] for row in moves if row["host"] == CLUSTER}
+    later = (row for row in moves if row["number"] > sealed.get((row["topology"], row["node"]), 0))
+    handovers = defaultdict[str, set[str]](set)
+    for row in (*later, *notes):
+        handovers[row["topology"]].add(row["_uuid"][1])
+    return handovers
+
+
+class SealCommand(IntentCommand):
+    """Seals the handovers of a topology, except for a migration whose row is not among `old_rows`."""
+
+    def __init__(self, replica: Replica, topology: str, old_rows: Set[str]) -> None:
+        self._replica = replica
+        self._name = topology
+        self._old_rows = old_rows
+
+    @property
+    def done(self) -> bool:
+        """Return whether there is nothing to seal. The caller must hold the connection's lock."""
+        return not any(self._operations())
+
+    def run_idl(self, txn: Any) -> None:
+        operations, part = list(self._operations()), self._replica.part(self._name)
+        for operation in [revision_guard(part), *operations] if operations and part is not None else ():
+            txn.add_op(operation)
+
+    def _operations(self) -> Iterator[Operation]:
+        tables, stored = self._replica.tables, self._replica.documents().get(self._name)
+        if stored is None:
+            return
+        ids, notes = move_ids(tables, self._name), read_notes(tables).get(self._name, NO_NOTES)
+        moves, reporters = _group_by_node(ids), defaultdict[str, set[str]](set)
+        for row in read_members(tables).get(self._name, ()):
+            reporters[row.domain].add(row.host)
+        homes, bases = placement(stored.topology), find_declared_switches(stored.topology)
+        for name in sorted(moves.keys() | _joined_vms(stored, {domain for _, domain in notes.successors})):
+            node, home = stored.topology.nodes.get(name), homes.get(name, "")
+            last = find_last_move(moves[name], home, bases.get(name, ""))
+            host = home if last is None else last.to
+            is_open = last is not None and last.host != CLUSTER
+            if not may_move(node) or host not in stored.hosts:
+                continue
+            if last is not None and is_open and ids[last] not in self._old_rows:
+                continue
+            if isinstance(node, Vm) and name not in stored.declared.nodes:
+                chain, hosts = notes.chain(node.domain), reporters[node.domain]
+                # A takeover by an older release is not sealed, because the host that failed may undo it.
+                if chain[-1:] == [home] and host in hosts and (is_open or host != home or len(chain) > 1):
+                    yield from assign_joined_vm(host, self._name, name, node.domain, moves[name], hosts)
+            elif last is not None and is_open:
+                yield from assign_node(last._replace(host=CLUSTER), moves[name])
+
+
+def _joined_vms(stored: Stored, domains: Collection[str]) -> set[str]:
+    nodes = stored.topology.nodes.items() if domains else ()
+    return {name for name, node in nodes if type(node) is Vm and node.domain in domains}
+
+
+def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterator[Operation]:
+    """Yield the operations that adapt the seals to a change of a declared topology.
+
+    The seal of a migration that the change ends is deleted, or a later change could revive it. If the change
+    removes a host, the other migrations are sealed at once, because that host's handovers vanish with it.
+    """
+    moves = _group_by_node(move_ids(replica.tables, after.name))
+    stored = replica.documents().get(after.name) if moves else None
+    if stored is None:
+        return
+    homes, bases = placement(stored.topology), find_declared_switches(stored.topology)
+    new_bases = find_declared_switches(after)
+    for name, node_moves in sorted(moves.items()):
+        last = find_last_move(node_moves, homes.get(name, ""), bases.get(name, ""))
+        if last is None:
+            continue
+        is_in_place = may_move(after.nodes.get(name)) and new_bases.get(name) == last.base
+        if last.to not in after.hosts or (name in before.nodes and not is_in_place):
+            yield delete_rows(MOVE, host=CLUSTER, topology=after.name, node=name)
+        elif last.host != CLUSTER and not before.hosts.keys() <= after.hosts.keys():
+            yield from assign_node(last._replace(host=CLUSTER), node_moves)
+
+
+def _group_by_node(moves: Iterable[Move]) -> defaultdict[str, list[Move]]:
+    groups = defaultdict[str, list[Move]](list)
+    for move in moves:
+        groups[move.node].append(move)
+    return groups
