@@ -353,10 +353,9 @@ def test_a_host_cannot_take_back_a_joined_vm_after_the_seal(cluster: Cluster, wa
     assert cluster.nic(cluster.connect("hv1")) == moved[0]
 
 
-MOVABLE = (
-    "  db: {kind: namespace, tenant: shop, movable: true, bridge: br1, interfaces: {eth0: {network: web}}}\n"
-)
-WITH_NAMESPACE = TOPOLOGY.replace("links:", f"{MOVABLE}links:")
+NAMESPACE = "{kind: namespace, tenant: shop, movable: true, bridge: br1, interfaces: {eth0: {network: web}}}"
+WITH_NAMESPACE = TOPOLOGY.replace("links:", f"  db: {NAMESPACE}\nlinks:")
+IMMOVABLE = WITH_NAMESPACE.replace("movable: true, ", "")
 
 
 def write(cluster: Cluster, text: str) -> None:
