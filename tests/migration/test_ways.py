@@ -7,7 +7,8 @@ import re
 
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.records import recorded
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE, until
+from vswitchctl.features.recovery.restarted_vms import PRUNE_INTERVAL
 from vswitchctl.model.views.migrations import Outcome
 
 
@@ -20,7 +21,7 @@ def test_the_daemon_of_the_host_it_goes_to_was_away_meanwhile(hosts: GuestLab) -
     assert hosts.moves("db")
     hosts.migrate("db", "hv2", "hv1")
     until(lambda: hosts.pinged("db"), "it answers from hv1 again")
-    until(lambda: not hosts.moves("db"), "nothing is left of it")
+    until(lambda: not hosts.moves("db"), "nothing is left of it", PRUNE_INTERVAL + PATIENCE)
 
 
 def test_it_is_reached_where_it_runs_while_its_memory_is_still_fetched(hosts: GuestLab) -> None:
@@ -57,7 +58,7 @@ def test_a_namespace_goes_with_its_connections_and_back(hosts: GuestLab) -> None
             until(lambda: finished() == ("gate", target), "it is recorded")  # noqa: B023
             listed = json.loads(hosts.run(target, "vswitchctl", "conns", "gate", "--host", target, "--json"))
             assert 4242 in {one["original"]["icmp_id"] for one in listed}, listed
-        until(lambda: not hosts.moves("gate"), "nothing is left of it")
+        until(lambda: not hosts.moves("gate"), "nothing is left of it", PRUNE_INTERVAL + PATIENCE)
 
 
 def test_a_host_is_evacuated_of_what_can_go(hosts: GuestLab) -> None:

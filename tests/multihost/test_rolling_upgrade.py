@@ -1,4 +1,4 @@
-"""An upgrade goes from host to host, from the first release to this version, while traffic passes."""
+"""An upgrade goes from host to host, from an older release to this version, while traffic passes."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.labs import Lab
+from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.paths import ROOT, TOPOLOGIES
 from tests.support.traffic.qdisc_drops import QdiscDrops
 from tests.support.waiting import until
+from vswitchctl.features.recovery.finished_migrations import SEAL_INTERVAL
 from vswitchctl.lab.lab import LABS
+from vswitchctl.model.state.migrated_vms import CLUSTER
 
-RELEASE = "2fbbe77"
+FIRST_RELEASE, PREVIOUS_RELEASE = "2fbbe77", "99821f47"
 PKI = "/var/lib/vswitchctl/pki"
 HOSTS = ("hv1", "hv2", "hv3")
 PINGS = {"hv1": ("red-1", "10.30.1.13"), "hv2": ("red-2", "10.30.1.11"), "hv3": ("red-3", "10.30.1.12")}
@@ -31,10 +34,44 @@ just when the daemon sleeps in the kernel to attach a qdisc, and Linux drops it.
 """
 
 
-def installed(directory: Path) -> Path:
-    """The first release, as a directory for PYTHONPATH."""
+class Pings:
+    """A running ping on each host, given as (namespace, address), that must not lose a packet."""
+
+    def __init__(self, lab: Lab, directory: Path, pings: dict[str, tuple[str, str]]) -> None:
+        self._lab, self._directory = lab, directory
+        self._drops = [QdiscDrops(partial(lab.run, host)) for host in pings]
+        self._processes = {
+            host: lab.process(
+                host, "sh", "-c", f"exec ip netns exec {name} {PING} {address} >{directory / host}"
+            )
+            for host, (name, address) in pings.items()
+        }
+
+    def _answered(self, host: str) -> set[int]:
+        """Return the sequence numbers of the echo replies that the host's ping has received."""
+        return set(map(int, re.findall(r"bytes from \S+ seq=(\d+) ", (self._directory / host).read_text())))
+
+    def assert_none_was_lost(self) -> None:
+        """Look for a gap in the sequence numbers, as the summary of ping counts pending requests as lost."""
+        last = {host: max(self._answered(host)) + 100 for host in self._processes}
+        until(
+            lambda: all(max(self._answered(host)) > last[host] + 100 for host in last), "the pings continue"
+        )
+        for host, ping in self._processes.items():
+            self._lab.run(host, "pkill", "-INT", "-x", "busybox")
+            ping.communicate(timeout=30)
+            assert last[host] > 600
+        lost = [
+            (host, number) for host in last for number in set(range(1, last[host])) - self._answered(host)
+        ]
+        excused = sum(host_drops.count() for host_drops in self._drops)
+        assert len(lost) <= excused, f"only the attachment of a qdisc may lose a ping: {lost}"
+
+
+def installed(directory: Path, commit: str) -> Path:
+    """Install a release into a directory for PYTHONPATH."""
     parts = ("pyproject.toml", "README.md", "LICENSE", "vswitchctl", "openflow_apps")
-    git = ["git", "-c", "safe.directory=*", "-C", str(ROOT), "archive", RELEASE, *parts]
+    git = ["git", "-c", "safe.directory=*", "-C", str(ROOT), "archive", commit, *parts]
     packed = subprocess.run(git, capture_output=True, check=True).stdout
     source = directory / "source"
     source.mkdir()
@@ -65,18 +102,13 @@ def convert_the_cluster(lab: Lab) -> None:
 def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release = str(installed(tmp_path))
+    release = str(installed(tmp_path, FIRST_RELEASE))
     file = tmp_path / "three-hosts.yaml"
     file.write_bytes((TOPOLOGIES / "three-hosts.yaml").read_bytes())
     lab, former = Lab(file), ("env", f"PYTHONPATH={release}", "vswitchctl")
 
     def versions() -> list[str]:
         return [host["version"] for host in lab.api("hv1", "/hosts")]
-
-    def answered(host: str) -> set[int]:
-        """Return the sequence numbers of the echo replies that the host's ping has received."""
-        replies = re.findall(r"bytes from \S+ seq=(\d+) ", (tmp_path / host).read_text())
-        return set(map(int, replies))
 
     try:
         monkeypatch.setenv("PYTHONPATH", release)
@@ -85,11 +117,7 @@ def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
         monkeypatch.undo()
         lab.run("hv1", *former, "token", "create", "--name", "laptop", "--role", "viewer")
         assert versions() == ["0.1.0"] * 3
-        drops = [QdiscDrops(partial(lab.run, host)) for host in HOSTS]
-        pings = [
-            lab.process(host, "sh", "-c", f"exec ip netns exec {name} {PING} {address} >{tmp_path / host}")
-            for host, (name, address) in PINGS.items()
-        ]
+        pings = Pings(lab, tmp_path, PINGS)
         for number, host in enumerate(HOSTS):
             lab.run(host, "vswitchctl", "restart")
             assert versions().count("0.1.0") == 2 - number
@@ -99,19 +127,69 @@ def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
                 lab.run("hv3", *former, "apply", str(file), "--yes")
             until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are in sync")
         convert_the_cluster(lab)
-        # The summary of ping counts the requests that are still under way as lost. The test therefore
-        # lets ping run past the upgrade, and then looks for a gap in the sequence numbers.
-        last = {host: max(answered(host)) + 100 for host in HOSTS}
-        until(lambda: all(max(answered(host)) > last[host] + 100 for host in HOSTS), "the pings continue")
-        for host, ping in zip(HOSTS, pings, strict=True):
-            lab.run(host, "pkill", "-INT", "-x", "busybox")
-            ping.communicate(timeout=30)
-            assert last[host] > 600
-        lost = [(host, number) for host in HOSTS for number in set(range(1, last[host])) - answered(host)]
-        excused = sum(host_drops.count() for host_drops in drops)
-        assert len(lost) <= excused, f"only the attachment of a qdisc may lose a ping: {lost}"
+        pings.assert_none_was_lost()
         history = lab.run("hv2", "vswitchctl", "history", "three-hosts")
         assert re.findall(r"^(\d+) ", history, re.MULTILINE) == ["1", "2"]
         assert "laptop" in lab.run("hv2", "vswitchctl", "token", "list")
     finally:
+        lab.call("down")
+
+
+@pytest.mark.alone
+def test_vms_migrate_in_both_directions_halfway_through_an_upgrade(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """hv4 is not a member. It runs the previous release while the upgraded members seal its migrations."""
+    release = str(installed(tmp_path, PREVIOUS_RELEASE))
+    lab = GuestLab(Path(shutil.copy(Path(__file__).with_name("upgrade.yaml"), tmp_path)))
+
+    def migrate_both(source: str, target: str) -> None:
+        for name, address in addresses.items():
+            lab.migrate(name, source, target, "--persistent", "--undefinesource")
+            until(partial(lab.at_peer, "ping", "-c1", "-W1", address), f"{name} answers on {target}")
+            until(lambda name=name: not lab.ported(source, name), f"{name} has left {source}")
+
+    def hosts_with_rows(table: str) -> set[str]:
+        select = {"op": "select", "table": table, "where": [], "columns": ["host"]}
+        if table == "Member":
+            select["where"] = [["problem", "==", "lock"]]
+        (reply,) = json.loads(
+            lab.run("hv1", "ovsdb-client", "transact", f"unix:{INTENT}", json.dumps(["vswitchctl", select]))
+        )
+        return {row["host"] for row in reply["rows"]}
+
+    def upgrade(*hosts: str) -> None:
+        for host in hosts:
+            lab.run(host, "vswitchctl", "restart")
+            until(lambda: all(map(lab.in_sync, (*HOSTS, "hv4"))), "all hosts are in sync")
+
+    try:
+        monkeypatch.setenv("PYTHONPATH", release)
+        monkeypatch.setenv("PYTHONSAFEPATH", "1")
+        lab.up("--libvirt")
+        monkeypatch.undo()
+        lab.define("hv1", "db", "52:54:00:aa:00:01", "10.1.0.10/24")
+        lab.define("hv1", "joined", "52:54:00:aa:00:02", "10.1.0.20/24", network="web")
+        addresses = {"db": "10.1.0.10", "joined": "10.1.0.20"}
+        for name in addresses:
+            lab.boot("hv1", name)
+        targets = {"hv1": "n1 10.1.0.4", "hv2": "n2 10.1.0.1", "hv3": "peer 10.1.0.2", "hv4": "n4 10.1.0.3"}
+        pings = Pings(lab, tmp_path, {host: tuple(text.split()) for host, text in targets.items()})
+        upgrade("hv1", "hv2")
+        assert [host["version"] == "0.8.0" for host in lab.api("hv1", "/hosts")] == [False, False, True, True]
+        assert "member hv3 runs release 0.8.0" in lab.output("hv1", "vswitchctl", "doctor")
+        migrate_both("hv1", "hv4")
+        until(
+            lambda: CLUSTER in hosts_with_rows("Move") and hosts_with_rows("Member") == {"hv4"},
+            "the migrations are sealed",
+            3 * SEAL_INTERVAL,
+        )
+        assert all(lab.at_peer("ping", "-c1", "-W3", address) for address in addresses.values())
+        migrate_both("hv4", "hv1")
+        upgrade("hv3", "hv4")
+        assert "runs release" not in lab.output("hv1", "vswitchctl", "doctor")
+        migrate_both("hv1", "hv4")
+        pings.assert_none_was_lost()
+    finally:
+        lab.end_guests()
         lab.call("down")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import re
 from pathlib import Path
 
@@ -92,9 +93,13 @@ class GuestLab(Lab):
         return bool(self.run(host, "ovs-vsctl", "--bare", "--columns=name", "find", "interface", nic))
 
     def moves(self, name: str) -> set[str]:
-        """A guest's rows of table Move. Rows of other guests are left out: they expire independently."""
+        """A guest's rows of table Move. Seals and other guests are left out, as they change at any time."""
         rows = self.run("hv1", "ovsdb-client", "dump", "-f", "csv", f"unix:{INTENT}", "vswitchctl", "Move")
-        return {row for row in rows.splitlines() if name in row.split(",")}
+        return {
+            str(row)
+            for row in csv.DictReader(rows.splitlines()[1:])
+            if row["node"] == name and row["host"] != '""'
+        }
 
     def left(self, host: str, name: str) -> str:
         """What a host has of a guest that is on another one: its port, flows, announcement."""
