@@ -392,8 +392,7 @@ def test_a_seal_does_not_outlive_its_migration(cluster: Cluster, between: str) -
     write(cluster, WITH_NAMESPACE)
     move_namespace(cluster, "hv1", 1, "hv2")
     seal(cluster)
-    write(cluster, between)
-    cluster.hosts["hv1"].store.report_guests([], [])
+    write(cluster, between)  # The daemon of hv1 is stopped, and does not delete its own row.
     write(cluster, WITH_NAMESPACE)
     assert host_of_namespace(cluster) == "hv1"
 

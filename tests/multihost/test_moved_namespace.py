@@ -25,3 +25,16 @@ def test_the_plan_of_what_is_applied_is_empty_wherever_its_namespaces_are(
         healed.run("hv1", "vswitchctl", "migrate", "red-2", "--to", "hv2")
     finally:
         healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")
+
+
+def test_a_namespace_that_becomes_movable_again_stays_where_it_is(healed: Lab, tmp_path: Path) -> None:
+    file = tmp_path / "movable.yaml"
+    file.write_text(healed.file.read_text().replace(RED, f"{RED}movable: true, "))
+    healed.run("hv1", "vswitchctl", "apply", str(file), "--yes")
+    try:
+        healed.run("hv2", "vswitchctl", "migrate", "red-2", "--to", "hv1")
+        for version in (healed.file, file):
+            healed.run("hv1", "vswitchctl", "apply", str(version), "--yes")
+            assert "red-2" in healed.run("hv2", "ip", "netns")
+    finally:
+        healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")

@@ -35,7 +35,7 @@ from vswitchctl.model.views.api_requests import ACTING
 
 
 class DeleteTopologyCommand(UserWrite):
-    """A database command that deletes a topology and returns its last version number.
+    """A database command that deletes a topology and returns its last version, unless that is unreadable.
 
     Deleting the Topology row is enough, because ovsdb-server garbage-collects the child rows. The topology's
     history is kept.
@@ -102,4 +102,4 @@ class DeleteTopologyCommand(UserWrite):
         )
         operations += add_generation_operations(step, past)
         operations += prune_history_operations(tables, MAX_DESTROYED_HISTORIES - 1)
-        return Outcome(operations, generation)
+        return Outcome(operations, stored)

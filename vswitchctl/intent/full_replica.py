@@ -93,16 +93,18 @@ class FullReplica:
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
         return self._own.unconfirmed()
 
-    def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
+    def delete(
+        self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False
+    ) -> Stored | None:
         with self._use_full_replica() as database:
-            before = database.read().get(name)
-            database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
-        generation = before.generation if before is not None else 0
+            deleted = database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
+        generation = deleted.generation if deleted is not None else 0
         self._own.wait_until(
-            lambda replicated: replicated is None or replicated.generation != generation,
+            lambda replicated: replicated is None or replicated.generation > generation,
             name,
             REPLICATION_TIMEOUT,
         )
+        return deleted
 
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:

@@ -98,7 +98,7 @@ def _joined_vms(stored: Stored, domains: Collection[str]) -> set[str]:
 def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterator[Operation]:
     """Yield the operations that adapt the seals to a change of a declared topology.
 
-    The seal of a migration that the change ends is deleted, or a later change could revive it. If the change
+    The rows of a migration that the change ends are deleted, or a later change could revive it. If the change
     removes a host, the other migrations are sealed at once, because that host's handovers vanish with it.
     """
     moves = _group_by_node(move_ids(replica.tables, after.name))
@@ -112,7 +112,9 @@ def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterat
         if last is None:
             continue
         is_in_place = may_move(after.nodes.get(name)) and new_bases.get(name) == last.base
-        if last.to not in after.hosts or (name in before.nodes and not is_in_place):
+        if name in before.nodes and not is_in_place:
+            yield delete_rows(MOVE, topology=after.name, node=name)
+        elif last.to not in after.hosts:
             yield delete_rows(MOVE, host=CLUSTER, topology=after.name, node=name)
         elif last.host != CLUSTER and not before.hosts.keys() <= after.hosts.keys():
             yield from assign_node(last._replace(host=CLUSTER), node_moves)

@@ -101,8 +101,10 @@ class TopologyStore(IntentClient):
         self._replica.wrote(written.row, written.revision, whole=command.is_document)
         return written.stored
 
-    def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
-        """Delete a topology from the database, but keep its change history.
+    def delete(
+        self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False
+    ) -> Stored | None:
+        """Delete a topology but keep its history, and return the deleted version if it was readable.
 
         Set `unconfirmed` if the topology is deleted because the user did not confirm it in time.
 
@@ -115,7 +117,8 @@ class TopologyStore(IntentClient):
         command = DeleteTopologyCommand(
             self._replica, self.host, name, count, expected_generation, unconfirmed
         )
-        write_once(self._connection, command)
+        deleted: Stored | None = write_once(self._connection, command)
+        return deleted
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
         """Return the topology changes that are waiting for the user's confirmation. Raises Unreachable."""

@@ -40,6 +40,8 @@ def migrating_namespaces(
         topology = documents.get(name)
         if topology is None or not isinstance(namespace := topology.nodes.get(node), Namespace):
             continue
+        if not namespace.movable:  # Without a guest, this host deletes its record of the migration.
+            continue
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home, base = placement(topology).get(node, ""), bases_of(name).get(node, "")
         state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()

@@ -127,5 +127,5 @@ class TopologyWriter:
         """
         stored = self._inventory.stored(name)
         since = self._operations.moment()
-        self._store.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
-        return self._operations.destroy(stored, since)
+        deleted = self._store.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
+        return self._operations.destroy(deleted or stored, since)  # `stored` can lag behind the database.
