@@ -97,7 +97,7 @@ def test_a_destroy_is_of_a_generation(connect: Open) -> None:
     db.write(lans("l"), {})
     with pytest.raises(Outdated, match="expects generation 7, but the topology is at generation 1"):
         db.delete("l", expected_generation=7)
-    db.delete("l", expected_generation=1)
+    assert db.delete("l", expected_generation=1).generation == 1
     assert db.read() == {}
 
 

@@ -341,7 +341,7 @@ def _format_summary(view: ClusterView) -> str:
     schema_and_size = f"schema {view.schema_version}, {view.size:,} bytes"
     if view.kind == "remote":
         return (
-            f"this host is not a member of a cluster, and uses the database at {view.remote} (schema "
+            f"this host runs no database server, and uses the database at {view.remote} (schema "
             f"{view.schema_version})"
         )
     if view.kind == "file":

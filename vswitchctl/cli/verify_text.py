@@ -166,9 +166,11 @@ def _by_other_ways(view: VerifyView, cell: CellView) -> list[int]:
 def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
     """Yield lines that explain why traffic between two endpoints is blocked.
 
-    If two endpoints cannot communicate at all, they are listed only if an ACL is a cause.
+    If two endpoints cannot communicate at all, they are listed only if an ACL is a cause. Pairs with an
+    indirect way come first, because a long list is cut.
     """
-    for cell in view.cells:
+    cells = (cell for cell in view.cells if cell.selected)
+    for cell in sorted(cells, key=lambda cell: not _by_other_ways(view, cell)):
         numbers = _relevant_traffic(view, cell)
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
@@ -182,7 +184,7 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
             line = f" ({cell.sources[number]})" if cell.sources[number] else ""
             reasons.setdefault(f"{cell.reasons[number]}{line}", []).append(number)
         for reason, numbers in reasons.items():
-            yield f"    not {_format_traffic(view.traffic, numbers)}: {reason}"
+            yield f"    not {_format_traffic(view.traffic, numbers)}{' directly' if others else ''}: {reason}"
 
 
 def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:

@@ -110,7 +110,8 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
         yield Fault(
             "warning",
             "the cluster has only two members, so the database refuses writes if either member fails",
-            "to add a third member, run on another host: vswitchctl db join "
+            "to add a third member, run 'vswitchctl cluster invite NAME --eligible'. In a cluster that was "
+            "formed with 'db init', run on another host: vswitchctl db join "
             f"ADDRESS {_local_address(cluster)}",
         )
     for member in cluster.members:

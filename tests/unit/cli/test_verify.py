@@ -26,6 +26,7 @@ from vswitchctl.model.views.verify import (
     VerifyRequest,
     VerifyView,
 )
+from vswitchctl.topology.queries.traffic_classes import list_traffic_classes, with_other_ways
 
 HOP = Hop(bridge="br", table="classify", priority=65535, match="ip", words="IPv4 → drop")
 HOLDS = IsolationView(tenant="red", other="blue", status="holds", traces=12, pairs=4)
@@ -67,6 +68,25 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
         ),
     ]
     assert api.service.verified == [VerifyRequest(topology="pair", source="red", to="b", limit=9)]
+
+
+@pytest.mark.parametrize("target", ["a:eth0", "b:eth0"])
+def test_only_the_selected_pairs_are_explained(cli: CommandLine, api: Served, target: str) -> None:
+    stored = Stored(pair(rule(action="deny", **{"from": "10.0.0.0/8"}), rule(protocol="tcp")), 3, {})
+    implied = ExpectedMatrix(
+        stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
+    )
+    groups, cells, traffic = matrix_views(stored, implied, list(implied.endpoints), [target])
+    api.service.verify_views["pair"] = view().model_copy(
+        update={"groups": groups, "cells": cells, "traffic": traffic}
+    )
+    lines = [
+        line for line in cli.run("verify", "pair").out.splitlines() if "→ a:eth0" in line or "not" in line
+    ]
+    assert lines == [
+        "b:eth0 → a:eth0: tcp by link-local address",
+        "    not icmp, tcp directly: rule 1 of ACL web denies the packet",
+    ] * (target == "a:eth0")
 
 
 def test_a_difference_is_a_line_with_the_flow_that_decides(cli: CommandLine, api: Served) -> None:

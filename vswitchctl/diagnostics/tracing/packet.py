@@ -11,7 +11,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
-from vswitchctl.topology.queries.dhcp import addresses_of_service
+from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_owner
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
@@ -146,7 +146,7 @@ def exits_to_undeclared(source: Sender) -> frozenset[str]:
 def next_mac(source: Sender, address: str, to: Sender | None) -> str:
     """Return the destination MAC address that `source` uses for an IP address."""
     well_known = "" if to is not None else group_mac(source, address) or _service_mac(source, address)
-    return well_known or _neighbour_mac(source, address, to)
+    return well_known or (_link_local_mac if _is_link_local(address) else _neighbour_mac)(source, address, to)
 
 
 def _service_mac(source: Sender, address: str) -> str:
@@ -204,6 +204,21 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     return to.mac
 
 
+def _is_link_local(address: str) -> bool:
+    return ":" in address and ip_address(address).is_link_local
+
+
+def _link_local_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the MAC address for a link-local IPv6 address, which no router forwards."""
+    gateway = source.topology.gateway_mac(source.network)
+    if to is None and ip_address(address) != ip_address(link_local_address(gateway)):
+        raise UserError(
+            f"no endpoint in network {source.network} derives the address {address} from its MAC address",
+            f"name the endpoint as the destination, and add --packet ipv6_dst={address}",
+        )
+    return gateway if to is None else to.mac
+
+
 def reply_destination_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
     """Return the destination MAC address of the reply to a traced packet.
 
@@ -212,8 +227,8 @@ def reply_destination_mac(to: Sender, address: str, source: Sender, request: Pac
     """
     if source.is_end:
         return next_mac(to, address, source)
-    if address and not any(
-        ip_address(address) in ip_interface(own_address).network for own_address in to.own
+    if address and not (
+        _is_link_local(address) or any(ip_address(address) in ip_interface(own).network for own in to.own)
     ):
         return next_mac(to, address, None)
     # Within one subnet, a reply goes directly to the MAC address that sent the request.
@@ -306,6 +321,8 @@ def _choose_addresses(
         peers = [destination] if destination else to.addresses(version) if to is not None else []
         peers = [headers[f"{kind}_dst"]] if f"{kind}_dst" in headers else peers
         peers = [text for text in peers if ip_address(text).version == version]
+        if peers and _is_link_local(peers[0]) and "ipv6_src" not in headers and source.is_end:
+            sources = [link_local_address(source.mac)]
         if sources and peers:
             return version, sources[0], peers[0]
     if to is None and request.to is None:

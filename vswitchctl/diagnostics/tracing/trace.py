@@ -50,6 +50,7 @@ from vswitchctl.pipeline.tables import ACL_TO, FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
@@ -388,7 +389,11 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
     ]
     for network in networks:
         for end, interface in topology.endpoints().items():
-            if interface.network == network and address in _addresses(interface.ip, version):
+            if interface.network != network:
+                continue
+            is_on_link = network == source.network and version == 6
+            link_local = [link_local_address(topology.endpoint_mac(end))] if is_on_link else []
+            if address in _addresses((*interface.ip, *link_local), version):
                 hosts.meet(f"{topology.name}/{end}")
                 with suppress(UserError):  # Skip an endpoint that is currently disconnected.
                     return find_sender(hosts.names, f"{topology.name}/{end}")

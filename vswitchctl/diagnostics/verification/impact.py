@@ -10,7 +10,7 @@ from vswitchctl.compiler.flow_limits import entity_flows, max_entity_flows
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.outside import outside_changes
-from vswitchctl.diagnostics.verification.verdicts import Verdict
+from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
 from vswitchctl.diagnostics.verification.view import decided_by
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
@@ -139,7 +139,7 @@ def _compare_classes(
     changed: dict[tuple[bool, Verdict | None, Verdict | None], list[int]] = {}
     before, after = reaching(old_verdicts), reaching(new_verdicts)
     for gained, numbers in ((False, before - after), (True, after - before)):
-        for number in without_implied(new, numbers):
+        for number in without_implied(new, numbers, after):
             old_verdict, new_verdict = (
                 None if some is None else some[number] for some in (old_verdicts, new_verdicts)
             )
@@ -159,9 +159,16 @@ def reaching(verdicts: Sequence[Verdict] | None) -> set[int]:
     return {number for number, verdict in enumerate(verdicts or ()) if verdict.reaches}
 
 
-def without_implied(matrix: ExpectedMatrix, changed: Set[int]) -> list[int]:
-    """Leave out traffic by another way if the same traffic changes between the primary addresses too."""
-    return [number for number in sorted(changed) if changed.isdisjoint(matrix.direct_twins[number])]
+def without_implied(matrix: ExpectedMatrix, changed: Set[int], passing: Set[int]) -> list[int]:
+    """Leave out traffic by another way if the same traffic changes between the primary addresses too.
+
+    A new way is also left out if the traffic passes directly. `passing` is all that passes after the change.
+    """
+    return [
+        number
+        for number in sorted(changed)
+        if (passing if number in passing else changed).isdisjoint(matrix.direct_twins[number])
+    ]
 
 
 def _verdicts(
@@ -244,6 +251,8 @@ def _describe_verdict(
     if verdict is None:
         removed = line.source if line.source not in implied.endpoints else line.to
         return f"endpoint {removed} does not exist", None
+    if verdict.why is Why.ADDRESS and all(implied.traffic[number].way for number in line.reason.traffic):
+        return "the two endpoints can use no such address", None
     return decided_by(stored, implied, (line.source, line.to), verdict)
 
 

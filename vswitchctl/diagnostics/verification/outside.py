@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache, cached_property
 from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
@@ -11,10 +12,17 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Interface, Router, Topology
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.plan import OutsideView
-from vswitchctl.topology.queries.acl_verdicts import Rulings
+from vswitchctl.topology.queries.acl_verdicts import Prefixes, Rulings
 from vswitchctl.topology.queries.nat import floating_target, forward_address, inner_address, target
 from vswitchctl.topology.queries.routing import is_routed
-from vswitchctl.topology.queries.traffic_classes import ICMP, PROTOCOL_NUMBERS, Traffic
+from vswitchctl.topology.queries.traffic_classes import (
+    ICMP,
+    PROTOCOL_NUMBERS,
+    TCP,
+    UDP,
+    Traffic,
+    list_traffic_classes,
+)
 
 Views = tuple[OutsideView, ...]
 
@@ -23,7 +31,7 @@ class NatPath(NamedTuple):
     """An endpoint's inbound or outbound access to an external network through NAT.
 
     - `addresses` is the range of external NAT addresses.
-    - `peer` is the router's next hop in the external network.
+    - `peer` is an external address that the ACLs allow, and is the router's next hop if possible.
     - `traffic` is a test packet that the endpoint's ACLs allow.
     - `service` is set only for port forwarding, for example to 'tcp 8080'.
     """
@@ -51,13 +59,17 @@ _TEST_TRAFFIC = (
         for port in (443, 53)
     ),
 )
-"""The candidate packets for a NAT test. The test uses the first one that the ACLs allow."""
+"""The preferred packets for a NAT test. If the ACLs allow none of them, each kind of traffic is tried."""
+
+_NEVER_OUTSIDE = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+"""No packet from the outside has such a source address (RFC 6890)."""
 
 
 def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
     """Yield the inbound and outbound NAT access of each endpoint.
 
-    Access is omitted if the endpoint's ACLs deny all test packets.
+    Inbound access is omitted if the endpoint's ACLs deny all ICMP, TCP and UDP from every outside address.
+    Outbound access is omitted if they deny all such traffic to the router's next hop.
     """
     rulings = Rulings(topology)
     for name, router in topology.routers.items():
@@ -76,14 +88,36 @@ class _RouterNatPaths:
     def __init__(self, topology: Topology, rulings: Rulings, name: str, via: str) -> None:
         self._topology, self._rulings, self._name, self._via = topology, rulings, name, via
         self._peer = rulings.bits(4, int(IPv4Address(via)))
+        self._sample_addresses = cache(lambda acls: rulings.sample_addresses(acls, 4, self._inside))
+
+    @cached_property
+    def _traffic(self) -> tuple[Traffic, ...]:
+        kinds = (kind for kind in list_traffic_classes(self._topology) if kind.version == 4)
+        return *_TEST_TRAFFIC, *(kind for kind in kinds if kind.protocol in (TCP, UDP) and kind.port)
+
+    @cached_property
+    def _inside(self) -> Prefixes:
+        """Return the addresses that do not belong to clients behind the router's next hop."""
+        networks, router = self._topology.networks, self._topology.routers[self._name]
+        names = {*router.networks, router.outside or ""} & networks.keys()
+        routed = (
+            route.to for route in router.routes if not is_routed(networks[router.outside or ""], route.via)
+        )
+        inside = Prefixes()
+        for text in (
+            *_NEVER_OUTSIDE,
+            *routed,
+            *(subnet for name in names for subnet in networks[name].subnets),
+        ):
+            inside.add(text)
+        return inside
 
     def all(self) -> Iterator[NatPath]:
         router = self._topology.routers[self._name]
         for end, addresses, rule in _translated_endpoints(self._topology, router):
-            if kind := self._find_allowed_traffic(end, _TEST_TRAFFIC, inward=False):
-                yield NatPath(False, end, addresses, self._name, self._via, kind, "", rule)
-            if rule != SOURCE_RULE and (kind := self._find_allowed_traffic(end, _TEST_TRAFFIC, inward=True)):
-                yield NatPath(True, end, addresses, self._name, self._via, kind, "", rule)
+            for inward in (False,) if rule == SOURCE_RULE else (False, True):
+                if allowed := next(self._allowed_packets(end, self._traffic, inward=inward), None):
+                    yield NatPath(inward, end, addresses, self._name, *allowed, "", rule)
         for number, forward in enumerate(router.forwards, 1):
             address = forward_address(router, forward)
             for text in forward.to if address is not None else ():
@@ -99,18 +133,26 @@ class _RouterNatPaths:
         if forward_target is not None:
             port = forward_target.port or forward.ports[0]
             inner = Traffic(forward.protocol, 4, protocol, port, ((port, port),))
-            if self._find_allowed_traffic(forward_target.end, (inner,), inward=True):
+            if allowed := next(self._allowed_packets(forward_target.end, (inner,), inward=True), None):
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
                 service, rule = f"{forward.protocol} {forward.port}", FORWARD_RULE + number
-                yield NatPath(True, forward_target.end, at, self._name, self._via, outer, service, rule)
+                yield NatPath(True, forward_target.end, at, self._name, allowed[0], outer, service, rule)
 
-    def _find_allowed_traffic(self, end: str, kinds: tuple[Traffic, ...], *, inward: bool) -> Traffic | None:
-        """Return the first kind of traffic that the endpoint's ACLs allow, or None."""
+    def _allowed_packets(
+        self, end: str, kinds: tuple[Traffic, ...], *, inward: bool
+    ) -> Iterator[tuple[str, Traffic]]:
+        """Yield each outside address and kind of traffic that the endpoint's ACLs allow."""
         interface = self._topology.interface(end)
         acls = () if interface is None else interface.enforced_acls
-        return next(
-            (k for k in kinds if self._rulings.opens(acls, k, inward=inward, peer=self._peer).passes), None
-        )
+
+        def allowed(peer: int) -> Iterator[Traffic]:
+            return (
+                kind for kind in kinds if self._rulings.opens(acls, kind, inward=inward, peer=peer).passes
+            )
+
+        yield from ((self._via, kind) for kind in allowed(self._peer))
+        for peer, address in self._sample_addresses(acls).items() if inward else ():
+            yield from ((str(IPv4Address(address)), kind) for kind in allowed(peer))
 
 
 def _translated_endpoints(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:

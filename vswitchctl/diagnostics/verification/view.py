@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence, Set
 from itertools import permutations
 from typing import NamedTuple
 
@@ -104,9 +104,10 @@ def matrix_views(
         )
         for number in numbers
     )
+    selected = [{implied.class_of[end] for end in ends} for ends in (sources, targets)]
     return (
         groups,
-        tuple(_build_cells(stored, implied, numbers)),
+        tuple(_build_cells(stored, implied, numbers, *selected)),
         tuple(map(_traffic_view, implied.traffic, implied.direct_twins)),
     )
 
@@ -124,7 +125,9 @@ def _traffic_view(traffic: Traffic, direct: tuple[int, ...]) -> TrafficView:
     )
 
 
-def _build_cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> Iterator[CellView]:
+def _build_cells(
+    stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int], sources: Set[int], targets: Set[int]
+) -> Iterator[CellView]:
     for index, a in enumerate(numbers):
         for to, b in enumerate(numbers):
             pair = next(implied.pairs_of(a, b), None)
@@ -142,6 +145,7 @@ def _build_cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]
                 why=tuple(verdict.why.value for verdict in verdicts),
                 reasons=tuple(reason for reason, _ in lines),
                 sources=tuple(line for _, line in lines),
+                selected=a in sources and b in targets,
             )
 
 

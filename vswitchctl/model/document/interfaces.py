@@ -94,7 +94,7 @@ class PortGroup(NicSettings):
         False,
         description=(
             "If true, port security allows each NIC in the port group to act as a DHCP server or DHCP "
-            "relay. Default: false."
+            "relay, and no ACL blocks its DHCP messages. Default: false."
         ),
     )
     router: StrictBool = key(
@@ -210,8 +210,8 @@ class Interface(NicSettings):
     dhcp_server: StrictBool = key(
         False,
         description=(
-            "If true, port security allows the interface to act as a DHCP server or DHCP relay. Default: "
-            "false."
+            "If true, port security allows the interface to act as a DHCP server or DHCP relay, and no ACL "
+            "blocks its DHCP messages. Default: false."
         ),
     )
     router: StrictBool = key(

@@ -86,6 +86,10 @@ class CellView(View):
             "The format is 'file:line'."
         )
     )
+    selected: bool = Field(
+        True,
+        description="False if the request's `source` or `to` excludes the cell, so that it was not traced.",
+    )
 
 
 class DifferenceView(View):

@@ -93,7 +93,7 @@ def _endpoint_changes(
         )
         passing = [after.traffic[number] for number in old | new]
         for gained, numbers in ((False, old - new), (True, new - old)):
-            if changed := {after.traffic[number] for number in without_implied(after, numbers)}:
+            if changed := {after.traffic[number] for number in without_implied(after, numbers, new)}:
                 yield TrafficChange(
                     gained=gained,
                     traffic=words_by_way(changed, after.traffic, passing),

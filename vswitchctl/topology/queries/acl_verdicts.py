@@ -162,6 +162,17 @@ class Rulings:
         ranges = (found for _, prefixes in self._peers.values() for found in prefixes.ranges(version))
         return {0, *(edge for found in ranges for edge in found)} - {1 << ADDRESS_BITS[version]}
 
+    def sample_addresses(self, acls: Acls, version: int, excluded: Prefixes) -> dict[int, int]:
+        """Map each mask of `bits` that the ACLs distinguish to an address that has it and is not excluded."""
+        peers = [(bit, prefixes) for bit, prefixes in self._peers.values() if bit & self._masks.get(acls, 0)]
+        sets = excluded, *(prefixes for _, prefixes in peers)
+        edges = {edge for prefixes in sets for found in prefixes.ranges(version) for edge in found}
+        return {
+            sum(bit for bit, prefixes in peers if any(prefixes.find(version, edge))): edge
+            for edge in sorted(edges - {1 << ADDRESS_BITS[version]}, reverse=True)
+            if not any(excluded.find(version, edge))
+        }
+
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
         """Return whether the ACLs allow the first packet of a connection, and which rule decides.
 

@@ -34,6 +34,9 @@ def packet(source: str, to: str | None, packet: str = "", **asked: Any) -> str:
          f"udp,dl_src={A},dl_dst={B},nw_src=10.1.0.1,nw_dst=10.1.0.2,nw_ttl=64,udp_src=50000,udp_dst=53"),
         (("a", "b", "ip,nw_proto=47"), {},
          f"ip,dl_src={A},dl_dst={B},nw_src=10.1.0.1,nw_dst=10.1.0.2,nw_ttl=64,nw_proto=47"),
+        (("a", "b", "ipv6_dst=fe80::ff:fe00:2"), {},
+         f"icmp6,dl_src={A},dl_dst={B},ipv6_src=fe80::ff:fe00:1,ipv6_dst=fe80::ff:fe00:2,nw_ttl=64,"
+         "icmpv6_type=128"),
         (("a", "b"), {"protocol": "any"}, f"dl_src={A},dl_dst={B},dl_type=0x88b5"),
         (("a", None, "arp,arp_op=1"), {}, f"arp,dl_src={A},dl_dst=ff:ff:ff:ff:ff:ff,arp_op=1"),
         (("wan", "a", "ip_src=10.1.0.9"), {"protocol": "tcp", "port": 80},

@@ -42,6 +42,16 @@ def test_kinds_of_traffic_are_those_of_both_sides() -> None:
     assert texts == {(True, "tcp 25 (IPv4)"), (False, "tcp 80 (IPv4)")}
 
 
+def test_a_forged_address_is_a_gain_only_where_the_own_address_is_denied() -> None:
+    before = pair(rule(action="deny", protocol="tcp", ports=[80], **{"from": "10.1.0.2"}), rule())
+    data = before.model_dump()
+    data["nodes"]["b"]["interfaces"]["eth0"]["port_security"] = False
+    old, new = (Stored(topology, 1, {}) for topology in (before, Topology.model_validate(data)))
+    (line,) = impact_view(old, new, plan(), desired()).lines
+    assert line.traffic == ("tcp 80 with another address (IPv4)",)
+    assert line.before == "the two endpoints can use no such address"
+
+
 def test_the_same_topology_changes_nothing() -> None:
     assert impact(pair(WEB), pair(WEB)).lines == ()
 

@@ -142,6 +142,22 @@ def test_endpoints_reach_the_outer_network_and_are_not_reached_by_their_own_addr
     }
 
 
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [
+        ("protocol: tcp, ports: 5432", ("198.51.100.1", 5432)),
+        ("protocol: udp, ports: 51820, from: 203.0.113.7", ("203.0.113.7", 51820)),
+        ("protocol: tcp, ports: 5432, from: {network: web}", None),
+    ],
+)
+def test_a_floating_ip_is_a_way_in_if_any_outside_client_is_allowed(rule, expected) -> None:
+    text = POOL.replace("forwards: {port: 80-81, to: [web1, web2, web3]}", "floating: {198.51.100.9: web2}")
+    text = text.replace("ip: 10.1.0.12/24", "ip: 10.1.0.12/24, acls: db")
+    topology = load_text(f"{text}acls: {{db: [{{direction: in, action: allow, {rule}}}]}}\n").require()
+    ways = ((way.peer, way.traffic.port) for way in find_nat_paths(topology) if way.incoming)
+    assert next(ways, None) == expected
+
+
 def test_a_machine_in_the_outer_network_sends_to_its_gateway() -> None:
     stored = allocated(with_a_server_outside())
     server, inner = (Sender(stored, end, "br", 1) for end in ("www:eth0", "web1:eth0"))
