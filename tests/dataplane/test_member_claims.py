@@ -22,7 +22,7 @@ from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.features.recovery.dead_hosts import Verdict
 from vswitchctl.features.recovery.finished_migrations import FinishedMigrations
 from vswitchctl.features.recovery.release import release_vm
-from vswitchctl.intent.member_notes import veto_note
+from vswitchctl.intent.member_notes import LOCK, VETO, Note, veto_note
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.members import JoiningNic
@@ -335,6 +335,7 @@ def test_a_host_cannot_take_back_a_joined_vm_after_the_seal(cluster: Cluster, wa
     else:
         cluster.hosts["hv3"].set_state("shut off")
         cluster.settle()
+    cluster.transact("hv1", Note("hv1", "site", LOCK, VETO, DOMAIN).insertion())  # It looks like hv2's veto.
     moved, rows = cluster.everywhere("hv1", "hv2"), cluster.rows()
     assert moved[0][0] == "hv2"
     seal(cluster, checks=1)

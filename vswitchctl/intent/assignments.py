@@ -5,11 +5,12 @@ After such an assignment, the rows of the node's earlier hosts no longer count.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
-from vswitchctl.intent.member_notes import DISPUTE, HANDOVER, LOCK
+from vswitchctl.intent.member_notes import DISPUTE, HANDOVER, lock_subjects, lock_transfer
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER, MOVE
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 
 
@@ -41,17 +42,21 @@ def assign_node(move: Move, moves: Collection[Move]) -> Iterator[Operation]:
 
 
 def assign_joined_vm(
-    new_host: str, topology: str, node: str, domain: str, moves: Collection[Move], hosts: Collection[str]
+    new_host: str, node: str, rows: Sequence[Member], moves: Collection[Move]
 ) -> Iterator[Operation]:
-    """Make `new_host` the holder of a VM that joined by name. The locks are never free in between.
+    """Make `new_host` the holder of a VM that joined by name. Its locks are never free in between.
 
-    `moves` are the VM's migrations, and `hosts` are the hosts that have rows for its NICs.
+    `rows` are the rows of all hosts for the VM's NICs, and `moves` are its migrations.
     """
+    topology, domain, hosts = rows[0].topology, rows[0].domain, {row.host for row in rows}
     yield from _end_last_assignment(topology, node, moves)
     yield guard_column(MEMBER, "host", hosts, topology=topology, domain=domain)
-    for host in set(hosts) - {new_host}:
+    for host in hosts - {new_host}:
         yield delete_rows(MEMBER, host=host, topology=topology, domain=domain)
+    # Only the needed locks are transferred, because a forged one could collide with a row of the new host.
+    subjects = {subject for row in rows if row.host == new_host for subject in lock_subjects(row)}
+    yield from (lock_transfer(topology, subject, domain, new_host) for subject in sorted(subjects))
     notes = {"topology": topology, "network": "", "name": domain}
+    yield {"op": "delete", "table": MEMBER, "where": [*_where(**notes), ["host", "!=", new_host]]}
     for kind in (HANDOVER, DISPUTE):
         yield delete_rows(MEMBER, **notes, problem=kind)
-    yield {"op": "update", "table": MEMBER, "where": _where(**notes, problem=LOCK), "row": {"host": new_host}}

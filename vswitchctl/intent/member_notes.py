@@ -78,6 +78,14 @@ class Note(NamedTuple):
         }
 
 
+def lock_transfer(topology: str, subject: str, domain: str, new_host: str) -> Operation:
+    """Return the OVSDB operation that gives a lock to `new_host`, if the VM `domain` has that lock."""
+    text = f"{topology} {subject}"
+    columns = {"_uuid": ["uuid", str(_lock_id(text))], "domain": text, "name": domain, "problem": LOCK}
+    where = [[name, "==", value] for name, value in columns.items()]
+    return {"op": "update", "table": MEMBER, "where": where, "row": {"host": new_host}}
+
+
 def handover_note(host: str, topology: str, domain: str, successor: str) -> Note:
     """Return the record with which `host` transfers the ownership of a VM to the host `successor`."""
     return Note(host, topology, HANDOVER, f"{HANDOVER} {domain}", domain, successor)

@@ -59,10 +59,10 @@ class ReassignVmCommand(IntentCommand):
         if node in stored.declared.nodes or home == new_host:
             move = Move(CLUSTER, topology, node, next_move_number(vm_moves, home, base), new_host, base)
             return [guard, *assign_node(move, vm_moves)]
-        hosts = {row.host for row in read_members(tables)[topology] if row.domain == vm.domain}
-        if new_host not in hosts:  # The new host must first copy the VM's addresses into its own rows.
+        rows = [row for row in read_members(tables)[topology] if row.domain == vm.domain]
+        if all(row.host != new_host for row in rows):  # The new host must first copy the VM's addresses.
             return []
-        return [guard, *assign_joined_vm(new_host, topology, node, vm.domain, vm_moves, hosts)]
+        return [guard, *assign_joined_vm(new_host, node, rows, vm_moves)]
 
 
 class ReleaseNicsCommand(IntentCommand):

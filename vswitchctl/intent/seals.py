@@ -20,6 +20,7 @@ from vswitchctl.intent.schema_file import DATABASE
 from vswitchctl.intent.tables import MEMBER, MOVE
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.model.topology import Topology, Vm, may_move
 from vswitchctl.topology.queries.current_hosts import find_declared_switches, find_last_move
@@ -68,9 +69,9 @@ class SealCommand(IntentCommand):
         if stored is None:
             return
         ids, notes = move_ids(tables, self._name), read_notes(tables).get(self._name, NO_NOTES)
-        moves, reporters = _group_by_node(ids), defaultdict[str, set[str]](set)
+        moves, nics = _group_by_node(ids), defaultdict[str, list[Member]](list)
         for row in read_members(tables).get(self._name, ()):
-            reporters[row.domain].add(row.host)
+            nics[row.domain].append(row)
         homes, bases = placement(stored.topology), find_declared_switches(stored.topology)
         for name in sorted(moves.keys() | _joined_vms(stored, {domain for _, domain in notes.successors})):
             node, home = stored.topology.nodes.get(name), homes.get(name, "")
@@ -82,10 +83,10 @@ class SealCommand(IntentCommand):
             if last is not None and is_open and ids[last] not in self._old_rows:
                 continue
             if isinstance(node, Vm) and name not in stored.declared.nodes:
-                chain, hosts = notes.chain(node.domain), reporters[node.domain]
+                chain, hosts = notes.chain(node.domain), {row.host for row in nics[node.domain]}
                 # A takeover by an older release is not sealed, because the host that failed may undo it.
                 if chain[-1:] == [home] and host in hosts and (is_open or host != home or len(chain) > 1):
-                    yield from assign_joined_vm(host, self._name, name, node.domain, moves[name], hosts)
+                    yield from assign_joined_vm(host, name, nics[node.domain], moves[name])
             elif last is not None and is_open:
                 yield from assign_node(last._replace(host=CLUSTER), moves[name])
 
