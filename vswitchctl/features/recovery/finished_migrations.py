@@ -42,6 +42,11 @@ class FinishedMigrations(Worker):
             try:
                 store.seal_handovers(topology, now[topology] & before[topology])
             except ApplyError as error:
-                LOG.warning("topology '%s': cannot seal the finished migrations: %s", topology, error)
+                LOG.warning(
+                    "topology '%s': cannot seal the finished migrations: %s",
+                    topology,
+                    error,
+                    extra={"topology": topology},
+                )
         self._seen = now
         return SEAL_INTERVAL
