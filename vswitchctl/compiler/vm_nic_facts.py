@@ -281,6 +281,11 @@ class _NicLocator:
     def _detoured(self, device: str) -> bool:
         return _is_detoured(self._netlink, device)
 
+    def _detour_mtu(self, device: str) -> int:
+        """Return the MTU of a TAP device's detour, which must not shrink while libvirt is silent, or 0."""
+        owned = self._netlink.owned
+        return owned.linux_bridges[owned.taps[device].master].mtu if self._detoured(device) else 0
+
     def _master(self, device: str) -> str:
         return "" if self._detoured(device) else self._netlink.taps[device]
 
@@ -321,6 +326,7 @@ class _NicLocator:
                     status="stale",
                     reason=reason,
                     host_checksum=self._detoured(device),
+                    mtu=self._detour_mtu(device),
                     alone=self._detoured(device),
                     ours=True,
                 )
