@@ -18,7 +18,9 @@ ADDRESSES = {4: ("10.1.0.2", "10.1.0.1"), 6: ("fd00:1::2", "fd00:1::1")}
 HEADER = 51
 
 
-def passes(switches: Switches, version: int, protocol: int, *rules: dict[str, Any], kind: int = 0) -> bool:
+def passes(
+    switches: Switches, version: int, protocol: int, *rules: dict[str, Any], kind: int = 0, addresses=()
+) -> bool:
     """Whether a packet gets from the client to the server, which has these rules for what comes in."""
     interfaces = {"red0": {"network": "n", "acls": "web"}, "red1": {"network": "n"}}
     nodes = {
@@ -37,7 +39,8 @@ def passes(switches: Switches, version: int, protocol: int, *rules: dict[str, An
     )
     switches.load(topology)
     macs = topology.endpoint_mac(CLIENT), topology.endpoint_mac(SERVER)
-    return SERVER in switches.send(CLIENT, Packet(*macs, protocol, *ADDRESSES[version], icmp_type=kind), ())
+    packet = Packet(*macs, protocol, *(addresses or ADDRESSES[version]), icmp_type=kind)
+    return SERVER in switches.send(CLIENT, packet, ())
 
 
 @pytest.mark.parametrize("stateful", [True, False])
@@ -59,4 +62,5 @@ def test_a_rule_allows_icmp_that_opens_no_connection(switches: Switches, version
 
 @pytest.mark.parametrize("kind", [130, 143])
 def test_who_listens_to_multicast_is_found_out_whatever_the_rules(switches: Switches, kind: int) -> None:
-    assert passes(switches, 6, 58, {"action": "deny"}, kind=kind)
+    assert passes(switches, 6, 58, {"action": "deny"}, kind=kind, addresses=("fe80::2", "fe80::1"))
+    assert not passes(switches, 6, 58, {"action": "deny"}, kind=kind), "a router could forward this packet"

@@ -67,9 +67,8 @@ def test_tenants_with_the_same_addresses_share_the_way_out_and_in(translated: St
     assert not pings("isp", "10.1.0.11"), "no inner address is reached from outside"
     view = translated.json("verify", "nat")
     assert view["differences"] == []
-    assert {one["status"] for one in view["isolation"] if "site" not in (one["tenant"], one["other"])} == {
-        "holds"
-    }
+    statuses = {one["status"] for one in view["isolation"] if "site" not in (one["tenant"], one["other"])}
+    assert statuses == {"declared"}, "the port forward of blue has admitted red above"
     assert [one["endpoint"] for one in view["outside"] if one["incoming"]] == [
         f"{RED1}:eth0",
         f"{BLUE1}:eth0",
