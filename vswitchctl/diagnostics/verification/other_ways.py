@@ -104,6 +104,7 @@ class OtherWays:
         if Way.OTHER_ADDRESS in self._ways:
             key += (frozenset(self._sources(endpoint, version)) for version in (4, 6))
             key += (frozenset(self._destinations(endpoint, version)) for version in (4, 6))
+            key += (self._alias(endpoint, version) is None for version in (4, 6))
         return *key, frozenset(
             (entrance.network, self._rulings.bits(4, entrance.address), kind, self._class_of(ports[0]))
             for entrance in self._entrances.get(endpoint.end, ())
@@ -127,6 +128,19 @@ class OtherWays:
                 for source_bits, (source, mac) in self._sources(a, version).items():
                     if (source, destination) != primary:
                         yield Attempt(source, destination, source_bits, target_bits, None, False, mac)
+                    elif alias := self._alias(a, version):
+                        yield Attempt(alias, destination, source_bits, target_bits, None, False, mac)
+                    elif alias := self._alias(b, version):
+                        failure = self._paths.check_any_route(a, b, alias)
+                        yield Attempt(source, alias, source_bits, target_bits, failure, False, mac)
+
+    def _alias(self, endpoint: PlacedEndpoint, version: int) -> Address | None:
+        """Return a further address of an endpoint that the rules do not tell from its primary address."""
+        others = sorted(
+            one for one in endpoint.all if one[0] == version and one[1] != endpoint.addresses[version]
+        )
+        bits = self._rulings.bits(version, endpoint.addresses[version]) if others else 0
+        return next((one for one in others if self._rulings.bits(*one) == bits), None)
 
     def _destinations(self, endpoint: PlacedEndpoint, version: int) -> dict[int, Address]:
         """Return one declared address of an endpoint for each mask of bits, preferring the primary one."""
