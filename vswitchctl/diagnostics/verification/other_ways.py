@@ -135,7 +135,7 @@ class OtherWays:
                         yield Attempt(source, alias, source_bits, target_bits, failure, False, mac)
 
     def _alias(self, endpoint: PlacedEndpoint, version: int) -> Address | None:
-        """Return a further address of an endpoint that the rules do not tell from its primary address."""
+        """Return a further address of an endpoint that matches the same rules as its primary address."""
         others = sorted(
             one for one in endpoint.all if one[0] == version and one[1] != endpoint.addresses[version]
         )
