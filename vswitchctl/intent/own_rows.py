@@ -58,7 +58,7 @@ def handover(tables: Any, move: Move) -> str:
 
     All hosts use this UUID to identify the handover.
     """
-    return next((str(uuid) for uuid, row in tables[MOVE].rows.items() if _decode_move(row) == move), "")
+    return move_ids(tables, move.topology).get(move, "")
 
 
 def move_ids(tables: Any, topology: str) -> Mapping[Move, str]:

@@ -123,9 +123,10 @@ class OtherWays:
         The packet needs no reply, because one with a forged source has arrived even if the reply goes astray.
         """
         primary = (version, a.addresses.get(version)), (version, b.addresses.get(version))
+        sources = self._sources(a, version)
         for target_bits, destination in self._destinations(b, version).items():
             if self._paths.check_any_route(a, b, destination) is None:
-                for source_bits, (source, mac) in self._sources(a, version).items():
+                for source_bits, (source, mac) in sources.items():
                     if (source, destination) != primary:
                         yield Attempt(source, destination, source_bits, target_bits, None, False, mac)
                     elif alias := self._alias(a, version):
