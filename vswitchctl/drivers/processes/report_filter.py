@@ -79,7 +79,7 @@ async def read_messages(reader: asyncio.StreamReader) -> AsyncIterator[dict[str,
 
 
 def _encode(message: object) -> bytes:
-    """Encode a message anew, so that the relay cannot read it otherwise than the filter did."""
+    """Serialize a parsed message, so that the relay receives exactly the values that the filter checked."""
     return json.dumps(message, separators=(",", ":"), allow_nan=False).encode()
 
 

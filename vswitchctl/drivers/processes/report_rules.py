@@ -44,7 +44,7 @@ QUOTAS: Final = {
     "Migration": Quota(256, 65_536),
     "Departure": Quota(1024, 1024),
 }
-"""What one host may store in each table. A NIC needs about seven rows of table Member, with its locks."""
+"""The limits for each host, by table. A NIC needs about seven rows of table Member, including its locks."""
 
 
 class Refused(Exception):

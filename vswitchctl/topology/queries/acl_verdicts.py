@@ -143,7 +143,7 @@ class Rulings:
         )
 
     def link_local_bits(self, network: str, end: str = "") -> int:
-        """Return the bits that a peer has besides those of its address, if that address is link-local IPv6.
+        """Return the additional bits that identify a peer when it uses a link-local IPv6 address.
 
         `network` is the peer's network, and `end` is its interface if that is known.
         """

@@ -123,7 +123,7 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
 
 
 def find_last_move(moves: Iterable[Move], home: str, base: str) -> Move | None:
-    """Follow the recorded migrations of a VM or namespace, and return the one that led to its current host.
+    """Return the recorded migration that brought a VM or namespace to its current host, or None.
 
     `home` and `base` are the node's host and bridge according to the topology file. The search starts at the
     cluster's record, or else at `home`, and ignores the hosts on which the node has not run since then.
