@@ -6,12 +6,13 @@ A host cannot change the reports of another host.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any, NamedTuple
 
 from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
 from vswitchctl.model.document.placement import daemons
+from vswitchctl.model.state.hosts import TunnelReport
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
@@ -77,8 +78,24 @@ def read_failed_tunnels(tables: Any, topologies: Mapping[str, Topology]) -> Mapp
     A report counts only if its host manages one end, or any host could make itself the relay of two others.
     """
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
-    daemons_of = cache(lambda name: daemons(topologies[name]) if name in topologies else {})
-    for row in tables[FAILED_TUNNEL].rows.values():
-        if row.host in map(daemons_of(row.topology).get, (row.a, row.b)):
+    for row, is_valid in _judge_tunnel_reports(tables, topologies):
+        if is_valid:
             by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
     return {topology: frozenset(pairs) for topology, pairs in by_topology.items()}
+
+
+def read_foreign_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> list[TunnelReport]:
+    """Return the reports that `read_failed_tunnels` ignores, except those about deleted nodes."""
+    return sorted(
+        TunnelReport(row.host, row.topology, row.a, row.b)
+        for row, is_valid in _judge_tunnel_reports(tables, topologies)
+        if not is_valid
+        and row.topology in topologies
+        and topologies[row.topology].nodes.keys() >= {row.a, row.b}
+    )
+
+
+def _judge_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> Iterator[tuple[Any, bool]]:
+    daemons_of = cache(lambda name: daemons(topologies[name]) if name in topologies else {})
+    for row in tables[FAILED_TUNNEL].rows.values():
+        yield row, row.host in map(daemons_of(row.topology).get, (row.a, row.b))

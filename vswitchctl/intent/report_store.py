@@ -11,7 +11,13 @@ from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
-from vswitchctl.intent.own_rows import LocalHandovers, handover, moves, read_arrivals
+from vswitchctl.intent.own_rows import (
+    LocalHandovers,
+    handover,
+    moves,
+    read_arrivals,
+    read_foreign_tunnel_reports,
+)
 from vswitchctl.intent.recovery_commands import PruneRecoveriesCommand, ReassignVmCommand, ReleaseNicsCommand
 from vswitchctl.intent.seals import SealCommand, select_open_handovers
 from vswitchctl.intent.status_commands import (
@@ -24,7 +30,7 @@ from vswitchctl.intent.status_commands import (
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
 from vswitchctl.intent.write_log import write_once
 from vswitchctl.model.document.placement import daemons
-from vswitchctl.model.state.hosts import Report, StoredHost
+from vswitchctl.model.state.hosts import Report, StoredHost, TunnelReport
 from vswitchctl.model.state.members import JoiningNic, Member
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.views.common import Status
@@ -94,6 +100,12 @@ class ReportStore(IntentClient):
         ]
         self._replace_own_rows(FAILED_TUNNEL, rows)
 
+    def foreign_tunnel_reports(self) -> list[TunnelReport]:
+        """Return the reports of failed tunnels whose host manages neither end. Raises Unreachable."""
+        with self._reading():
+            topologies = {name: stored.topology for name, stored in self._replica.intent().items()}
+            return read_foreign_tunnel_reports(self._replica.tables, topologies)
+
     def guests_on_their_way(self) -> tuple[tuple[Move, ...], tuple[Arrival, ...]]:
         """Return the records of migrating VMs as (records of source hosts, records of destination hosts).
 
@@ -159,12 +171,12 @@ class ReportStore(IntentClient):
         if has_changed:
             self._connection.call(self._connection.on_change)
 
-    def reassign_vm(self, arrival: Arrival, dead_host: str) -> bool:
-        """Assign a dead host's VM to the host that now runs the VM. Only a cluster member may do this.
+    def reassign_vm(self, arrival: Arrival, old_host: str) -> bool:
+        """Assign a silent host's VM to the host that now runs the VM. Only a cluster member may do this.
 
         Return False if the request is out of date. Raises Unreachable and ApplyError.
         """
-        return bool(self._connection.execute(ReassignVmCommand(self._replica, arrival, dead_host)))
+        return bool(self._connection.execute(ReassignVmCommand(self._replica, arrival, old_host)))
 
     def release_nics(self, nics: Collection[Member]) -> None:
         """Delete the NICs of a lost VM, and reserve their IP addresses for their MAC addresses.

@@ -30,6 +30,7 @@ def test_only_the_ends_of_a_tunnel_can_report_it_as_failed(connect, reporter, co
     connect().write(load_text(SITE).require(), {})
     connect(host=reporter).report_tunnels(frozenset({("t", "br-hv1", "br-hv2")}))
     assert connect().read()["t"].failed == ({("br-hv1", "br-hv2")} if counts else set())
+    assert connect().foreign_tunnel_reports() == ([] if counts else [("hv3", "t", "br-hv1", "br-hv2")])
 
 
 @pytest.mark.parametrize(

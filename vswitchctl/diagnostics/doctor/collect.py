@@ -17,6 +17,7 @@ from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mt
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
 from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findings
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
+from vswitchctl.diagnostics.doctor.tunnel_reports import foreign_report_findings
 from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
 from vswitchctl.drivers.echo import ping_addresses
@@ -109,6 +110,7 @@ class Doctor:
             *self._host_findings(),
             *self._check_refused_flows(),
             *self._check_switch(),
+            *self._check_tunnel_reports(),
             *boot_findings(loop),
         )
         return *host_findings, *compile_findings(loop), *hang_findings(loop)
@@ -138,6 +140,10 @@ class Doctor:
             for check in hooks.switch_checks:
                 with suppress(Unreachable):  # Another check reports that the switch is unreachable.
                     yield from check(host)
+
+    def _check_tunnel_reports(self) -> Iterator[FindingView]:
+        with suppress(Unreachable):  # Another check reports that the database is unreachable.
+            yield from foreign_report_findings(self._store.foreign_tunnel_reports())
 
     def _check_refused_flows(self) -> tuple[FindingView, ...]:
         """Return errors for the flows that Open vSwitch refused to install."""

@@ -45,6 +45,9 @@ LATE_PEER_TIMEOUT: Final = scaled(2.0)
 
 LATE_PEER_INTERVAL: Final = scaled(0.1)
 
+WITHDRAWAL_TIMEOUT: Final = scaled(10.0)
+"""The seconds that the hosts get to withdraw their reports of a failure after a tunnel has come up."""
+
 
 @dataclass(slots=True)
 class TunnelGroup:
@@ -53,6 +56,8 @@ class TunnelGroup:
     - `failed` lists the ports that went down according to BFD, or that did not come up in time.
     - `starting` lists the ports that have never been up. A port can be in both lists.
     - `is_known` is false if the switch reported no BFD state.
+    - `reported` lists the ports whose failure one of the two ends has recorded in the database.
+    - `is_avoided` is true if such a record has outlasted the failure, so that traffic still takes a detour.
     """
 
     stored: Stored
@@ -64,6 +69,8 @@ class TunnelGroup:
     failed: list[PortKey] = field(default_factory=list)
     starting: list[PortKey] = field(default_factory=list)
     is_known: bool = True
+    reported: list[PortKey] = field(default_factory=list)
+    is_avoided: bool = False
     own_fault: Diagnosis | None = None
     device: str = ""
 
@@ -98,6 +105,7 @@ class TunnelObserver:
 
     def __init__(self, loop: LoopHandle, layouts: Layouts) -> None:
         self._loop, self._layouts = loop, layouts
+        self._avoided_since: dict[PortKey, float] = {}
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         groups, began = self._groups(snapshot), time.monotonic()
@@ -112,7 +120,15 @@ class TunnelObserver:
             self._read_bfd(groups)
         suspects = [group for group in groups if group.failed or group.starting]
         self._check_own_ends(snapshot, [group for group in suspects if group.place == snapshot.host])
+        self._find_needless_detours(groups)
         return judge_tunnels(snapshot.host, groups, replies)
+
+    def _find_needless_detours(self, groups: Sequence[TunnelGroup]) -> None:
+        now, working = time.monotonic(), [group for group in groups if not (group.failed or group.starting)]
+        since = {port: self._avoided_since.get(port, now) for group in working for port in group.reported}
+        for group in working:
+            group.is_avoided = any(now - since[port] > WITHDRAWAL_TIMEOUT for port in group.reported)
+        self._avoided_since = since
 
     def _groups(self, snapshot: HealthSnapshot) -> list[TunnelGroup]:
         desired = snapshot.last_pass.desired
@@ -127,7 +143,10 @@ class TunnelObserver:
             # Skip unknown bridges, because the tunnel list may come from an older version of the topology.
             if place and peer and peer in layout.addresses:
                 group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
-                groups.setdefault((topology, place, peer), group).ports.append(port)
+                group = groups.setdefault((topology, place, peer), group)
+                group.ports.append(port)
+                if (min(a, b), max(a, b)) in stored.failed:
+                    group.reported.append(port)
         return list(groups.values())
 
     def _read_bfd(self, groups: Sequence[TunnelGroup]) -> None:
@@ -190,6 +209,7 @@ def judge_tunnels(
 
 def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: bool) -> HealthView:
     own, peer = describe_place(group.place), describe_place(group.peer)
+    tunnel_cause = ":".join(("tunnel", *sorted((group.place, group.peer))))
     view = partial(
         HealthView,
         topology=group.stored.topology.name,
@@ -218,12 +238,11 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
                 f"{reason}"
             )
             remedy = f"Check the cable, the switch port and the firewall of {own}. {remedy}"
-        ends = sorted((group.place, group.peer))
         return view(
             health=Health.DOWN,
             reason=reason,
             remedy=remedy,
-            cause=underlay_cause(group.place) if is_cut_off else f"tunnel:{ends[0]}:{ends[1]}",
+            cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
             explained_by=(
                 *(host_cause(group.peer), switch_cause(group.peer), switch_cause(group.place)),
                 *(*_uplink_causes(group, group.peer), *_uplink_causes(group, group.place)),
@@ -239,9 +258,19 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
         blocks = _blocks(group.ports, inner_size)
         return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:
-        if group.starting:
-            return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} is starting")
-        return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} has no BFD state")
+        state = "is starting" if group.starting else "has no BFD state"
+        return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} {state}")
+    if group.is_avoided:
+        return view(
+            health=Health.DEGRADED,
+            reason=(
+                f"the tunnel from {own} to {peer} works, but the database still records its failure, so "
+                "traffic takes a detour through another host if one exists"
+            ),
+            remedy=f"Check that the daemons of {own} and {peer} run and reach the database.",
+            cause=tunnel_cause,
+            explained_by=(host_cause(group.peer),),
+        )
     return view(health=Health.OK)
 
 

@@ -40,6 +40,15 @@ class Report(NamedTuple):
     reason: str
 
 
+class TunnelReport(NamedTuple):
+    """A host's report that the tunnel between the bridges `a` and `b` has failed."""
+
+    host: str
+    topology: str
+    a: str
+    b: str
+
+
 @dataclass(frozen=True, slots=True)
 class PeerRequest:
     """An API request that asks another host's daemon about its own host.

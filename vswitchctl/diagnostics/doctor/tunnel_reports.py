@@ -1,0 +1,30 @@
+"""List the hosts that report the failure of tunnels between other hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+
+from vswitchctl.model.state.hosts import TunnelReport
+from vswitchctl.model.views.doctor import FindingView
+
+
+def foreign_report_findings(reports: Iterable[TunnelReport]) -> Iterator[FindingView]:
+    """Yield one warning for each host and topology. `reports` must be sorted."""
+    for (host, topology), own_reports in groupby(reports, lambda report: (report.host, report.topology)):
+        first, *others = own_reports
+        yield FindingView(
+            area="database",
+            check="reports",
+            level="warning",
+            topology=topology,
+            found=(
+                f"host {host} reports that the tunnel between {first.a} and {first.b} has failed, but "
+                "manages neither bridge, so all hosts ignore the report"
+                + (f" and {len(others)} more of its kind" if others else "")
+            ),
+            remedy=(
+                f"if a bridge has moved away from {host}, start the daemon there. Otherwise, the host's "
+                f"certificate may be stolen, so revoke it: vswitchctl cluster remove {host}"
+            ),
+        )
