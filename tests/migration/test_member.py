@@ -99,6 +99,19 @@ def test_it_keeps_its_address_its_name_and_its_connections(hosts: GuestLab) -> N
         assert member(hosts, "joined")["ip"] == address
 
 
+def test_it_keeps_its_address_when_it_leaves_a_host_whose_daemon_is_stopped(hosts: GuestLab) -> None:
+    with joined(hosts, "orphan", "52:54:00:aa:00:09") as address:
+        hosts.ok("fail", "daemon", "hv1")
+        try:
+            hosts.migrate("orphan", "hv1", "hv2", "--persistent", "--undefinesource")
+            until(lambda: answers(hosts, address), "it answers from hv2")
+        finally:
+            hosts.ok("heal")
+        until(lambda: not hosts.ported("hv1", "orphan") and hosts.in_sync("hv1"), "hv1 has seen it go")
+        assert member(hosts, "orphan") == {"ip": address, "host": "hv2"}
+        assert answers(hosts, address)
+
+
 def test_it_keeps_them_where_it_migrates_faster_than_the_new_daemon_reports_it(hosts: GuestLab) -> None:
     """The domain is undefined on the source host before the destination host reports its arrival."""
     with joined(hosts, "swift", "52:54:00:aa:00:08") as address, connected(hosts, "swift", address):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-from tests.support.migration.guests import GuestLab
+from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.migration.records import recorded
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.features.recovery.restarted_vms import PRUNE_INTERVAL
@@ -22,6 +22,35 @@ def test_the_daemon_of_the_host_it_goes_to_was_away_meanwhile(hosts: GuestLab) -
     hosts.migrate("db", "hv2", "hv1")
     until(lambda: hosts.pinged("db"), "it answers from hv1 again")
     until(lambda: not hosts.moves("db"), "nothing is left of it", PRUNE_INTERVAL + PATIENCE)
+
+
+def test_a_migration_completes_while_the_daemon_of_the_source_is_stopped(hosts: GuestLab) -> None:
+    hosts.ok("fail", "daemon", "hv1")
+    try:
+        hosts.migrate("db", "hv1", "hv2")
+        until(lambda: hosts.pinged("db"), "it answers from hv2")
+    finally:
+        hosts.ok("heal")
+    until(lambda: hosts.left("hv1", "db") == "", "hv1 has removed its port")
+    assert hosts.pinged("db", patience=5)
+    hosts.migrate("db", "hv2", "hv1")
+    until(lambda: hosts.pinged("db"), "it answers from hv1 again")
+
+
+def test_a_false_claim_takes_no_running_vm_from_a_host_whose_daemon_is_stopped(hosts: GuestLab) -> None:
+    claim = {"host": "hv2", "topology": "moving", "node": "db", "ported": True, "running": True}
+    insertion = json.dumps(["vswitchctl", {"op": "insert", "table": "Arrival", "row": claim}])
+    refusal = "host hv1 keeps its VMs: its libvirt still runs db"
+    log = hosts.machine("hv3").path("/var/lib/vswitchctl/daemon.log")
+    for host in ("hv1", "hv2"):  # The daemon of hv2 would withdraw the claim.
+        hosts.ok("fail", "daemon", host)
+    try:
+        hosts.run("hv3", "ovsdb-client", "transact", f"unix:{INTENT}", insertion)
+        until(lambda: refusal in log.read_text(), "a member has asked libvirt")
+        assert hosts.pinged("db", patience=5)
+    finally:
+        hosts.ok("heal")
+    until(lambda: hosts.left("hv2", "db") == "", "hv2 has withdrawn the claim")
 
 
 def test_it_is_reached_where_it_runs_while_its_memory_is_still_fetched(hosts: GuestLab) -> None:

@@ -88,7 +88,7 @@ OF_NOTHING = {
     "set the MTU of device %s to %d",
     "cannot set the MTU of device %s to %d: %s",
     "%s: the reconcile loop no longer hangs",
-    "host %s keeps its VMs, because it does not count as dead: %s",
+    "host %s keeps its VMs: %s",
     "this host cannot boot without the intent database: %s",
     "the intent database has replied, and its topologies replace the saved topologies",
     "restored the saved topologies: %s",

@@ -28,15 +28,15 @@ from vswitchctl.topology.queries.current_hosts import (
 
 
 class ReassignVmCommand(IntentCommand):
-    """Assigns a dead host's VM to the host that runs the VM. The result says whether anything was written.
+    """Assigns a silent host's VM to the host that runs it. The result says whether anything was written.
 
     Several members may run this command at the same time, and only the first member succeeds.
     """
 
-    def __init__(self, replica: Replica, arrival: Arrival, dead_host: str) -> None:
+    def __init__(self, replica: Replica, arrival: Arrival, old_host: str) -> None:
         self._replica = replica
         self._arrival = arrival
-        self._dead_host = dead_host
+        self._old_host = old_host
 
     def run_idl(self, txn: Any) -> None:
         operations = self._operations()
@@ -53,7 +53,7 @@ class ReassignVmCommand(IntentCommand):
         home = placement(stored.topology).get(node, "")
         base = find_declared_switches(stored.topology).get(node, "")
         vm_moves = [move for move in moves(tables).get(topology, ()) if move.node == node]
-        if find_current_host(vm_moves, home, base) != self._dead_host:
+        if find_current_host(vm_moves, home, base) != self._old_host:
             return []
         guard = guard_column(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node)
         if node in stored.declared.nodes or home == new_host:

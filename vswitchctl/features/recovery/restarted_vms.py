@@ -1,24 +1,28 @@
-"""Connect a restarted VM to its network if the VM's previous host is dead.
+"""Connect a VM to its network on a new host if the VM's previous host cannot hand it over.
 
 A host that runs a VM of another host publishes an `Arrival`. Normally, the other host then hands the VM over.
-If the other host is dead, a member of the database cluster writes the handover.
+A member of the database cluster writes the handover if the other host is dead, or if its daemon is stopped
+and its libvirt no longer runs the VM.
 """
 
 from __future__ import annotations
 
 import logging
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final
 
+from vswitchctl.errors import Unreachable
 from vswitchctl.features.recovery.dead_hosts import DeadHosts
-from vswitchctl.features.recovery.signs_of_life import Witness
+from vswitchctl.features.recovery.signs_of_life import DAEMON_REPLIES, Witness
+from vswitchctl.features.recovery.stopped_daemons import StoppedDaemons
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.migrated_vms import Arrival
+from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
@@ -39,7 +43,7 @@ PRUNE_INTERVAL: Final = 60.0
 
 
 class RestartedVms(Worker):
-    """Reassigns the restarted VMs of dead hosts. The worker does nothing unless this host is a member."""
+    """Reassigns the VMs that have left silent hosts. The worker does nothing unless this host is a member."""
 
     def __init__(
         self,
@@ -47,6 +51,7 @@ class RestartedVms(Worker):
         site_store: Database,
         witness: Witness,
         dead_hosts: DeadHosts,
+        stopped_daemons: StoppedDaemons,
         record_event: Callable[[NewEvent], object],
     ) -> None:
         super().__init__("recovery of restarted VMs", self._reassign_vms, SETTLE_INTERVAL)
@@ -54,6 +59,7 @@ class RestartedVms(Worker):
         self._site_store = site_store
         self._witness = witness
         self._dead_hosts = dead_hosts
+        self._stopped_daemons = stopped_daemons
         self._record_event = record_event
         self._undecided: set[str] = set()
         self._prune_time = 0.0
@@ -64,16 +70,10 @@ class RestartedVms(Worker):
         waiting, next_round = self._waiting_vms(), time.monotonic() + RECHECK_INTERVAL
         self._undecided &= waiting.keys()
         for host in waiting:
-            # Skipping the host is safe: if a majority of the members cannot see the host, one of those
-            # members reassigns the VMs.
-            if self._is_seen_at_once(host):
-                continue
-            is_dead, reason = self._dead_hosts.judge(host)
-            if is_dead:
-                self._reassign(self._waiting_vms().get(host, ()), host, reason)
-            elif host not in self._undecided:
+            obstacle = self._recover_from(host)
+            if obstacle and host not in self._undecided:
                 self._undecided.add(host)
-                LOG.warning("host %s keeps its VMs, because it does not count as dead: %s", host, reason)
+                LOG.warning("host %s keeps its VMs: %s", host, obstacle)
         if waiting:
             return max(0.0, next_round - time.monotonic())
         if (delay := self._prune_time - time.monotonic()) > 0:
@@ -82,15 +82,48 @@ class RestartedVms(Worker):
         self._local_store.prune_recoveries()
         return None
 
-    def _is_seen_at_once(self, host: str) -> bool:
-        """Return whether this member sees a sign of life from `host` within QUICK_REPLY_TIMEOUT.
+    def _recover_from(self, host: str) -> str:
+        """Reassign the VMs that `host` cannot hand over, and return the reason if some of them must wait."""
+        evidence = self._observe_briefly(host)
+        if evidence == DAEMON_REPLIES:
+            return ""
+        # A member that sees the host needs no vote: if a majority cannot see it, one of those members acts.
+        if not evidence:
+            is_dead, evidence = self._dead_hosts.judge(host)
+            if is_dead:
+                self._reassign(self._waiting_vms().get(host, ()), host, f"host {host} is dead: {evidence}")
+                return ""
+            if self._witness.observe(host).evidence == DAEMON_REPLIES:
+                return ""
+        claims = self._undisputed(self._waiting_vms().get(host, ()))
+        try:
+            departed = self._stopped_daemons.find_departed(host, set(claims.values()))
+        except Unreachable as error:
+            return f"the host does not count as dead ({evidence}), and {error.message}"
+        cause = f"the daemon on host {host} does not reply, and libvirt there no longer runs the VM"
+        self._reassign((arrival for arrival, domain in claims.items() if domain in departed), host, cause)
+        still_running = sorted(set(claims.values()) - departed)
+        return f"its libvirt still runs {', '.join(still_running)}" if still_running else ""
+
+    def _undisputed(self, arrivals: Sequence[Arrival]) -> dict[Arrival, str]:
+        """Return the libvirt domain of each arrival whose VM no second host claims."""
+        counts, domains = Counter((arrival.topology, arrival.node) for arrival in arrivals), {}
+        for arrival in arrivals:
+            stored = self._store_of(arrival).read().get(arrival.topology)
+            vm = None if stored is None else stored.topology.nodes.get(arrival.node)
+            if isinstance(vm, Vm) and counts[arrival.topology, arrival.node] == 1:
+                domains[arrival] = vm.domain
+        return domains
+
+    def _observe_briefly(self, host: str) -> str:
+        """Return the sign of life that this member sees from `host` within QUICK_REPLY_TIMEOUT, or ''.
 
         A check that takes longer continues in the background.
         """
         thread = ThreadPoolExecutor(1, "liveness")
         observation = thread.submit(self._witness.observe, host)
         thread.shutdown(wait=False)
-        return bool(wait([observation], QUICK_REPLY_TIMEOUT).done) and observation.result().seen
+        return observation.result().evidence if wait([observation], QUICK_REPLY_TIMEOUT).done else ""
 
     def _waiting_vms(self) -> dict[str, list[Arrival]]:
         """Return the arrivals of VMs that run outside their assigned host, grouped by the assigned host."""
@@ -105,7 +138,7 @@ class RestartedVms(Worker):
     def _store_of(self, arrival: Arrival) -> Database:
         return self._local_store if arrival.topology in self._local_store.read() else self._site_store
 
-    def _reassign(self, arrivals: Iterable[Arrival], dead_host: str, reason: str) -> None:
+    def _reassign(self, arrivals: Iterable[Arrival], old_host: str, cause: str) -> None:
         for arrival in arrivals:
             store = self._store_of(arrival)
             stored = store.read().get(arrival.topology)
@@ -113,12 +146,9 @@ class RestartedVms(Worker):
                 stored is not None
                 and arrival.host in find_destination_hosts(stored.topology, arrival.node)
                 and self._witness.observe(arrival.host).seen  # The reporting host may have died too.
-                and store.reassign_vm(arrival, dead_host)
+                and store.reassign_vm(arrival, old_host)
             ):
-                message = (
-                    f"VM {arrival.node} now belongs to host {arrival.host}, because host {dead_host} is "
-                    f"dead: {reason}"
-                )
+                message = f"VM {arrival.node} now belongs to host {arrival.host}, because {cause}"
                 LOG.warning("%s", message, extra={"topology": arrival.topology})
                 entity = f"nodes/{arrival.node}"
                 self._record_event(NewEvent(EventKind.DOMAIN_RECOVERED, message, arrival.topology, entity))

@@ -12,6 +12,7 @@ from vswitchctl.features.recovery.release import release_vm
 from vswitchctl.features.recovery.restarted_vms import RestartedVms
 from vswitchctl.features.recovery.saved_intent import SavedIntent
 from vswitchctl.features.recovery.signs_of_life import Witness
+from vswitchctl.features.recovery.stopped_daemons import StoppedDaemons
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.recovery import LivenessView, ReleaseView
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext
@@ -27,6 +28,7 @@ class Recovery:
         self._store = store
         self._witness = Witness(loop, peers, store.read)
         self._dead_hosts = DeadHosts(settings, peers, self._witness)
+        self._stopped_daemons = StoppedDaemons(peers, settings.libvirts)
 
     def observe(self, host: str) -> LivenessView:
         """Return whether this host sees a sign of life from another host."""
@@ -40,7 +42,9 @@ class Recovery:
         """Create the background workers, without starting them."""
         store, record_event = context.store, context.record_event
         duplicates = DuplicateVms(store, context.loop, context.peers, record_event)
-        restarted = RestartedVms(store, self._store, self._witness, self._dead_hosts, record_event)
+        restarted = RestartedVms(
+            store, self._store, self._witness, self._dead_hosts, self._stopped_daemons, record_event
+        )
         for worker in (duplicates, restarted):
             context.subscribe(worker.wake)
             yield worker

@@ -27,6 +27,8 @@ CACHE_INTERVAL: Final = scaled(1.0)
 
 PROBE_TIMEOUT: Final = scaled(0.5)
 
+DAEMON_REPLIES: Final = "the host's daemon replies"
+
 CONNECT_TIMEOUT: Final = scaled(1.2)
 """The timeout for a TCP connection. A lost SYN is sent again after one second (RFC 6298)."""
 
@@ -60,7 +62,7 @@ class Witness:
 
     def _find_evidence(self, host: str) -> str:
         if host == self._loop.host or is_host_alive(self._peers, host):
-            return "the host's daemon replies"
+            return DAEMON_REPLIES
         snapshot = self._loop.snapshot()
         last_pass, ovs = snapshot.last_pass, snapshot.last_pass.ovs
         if ovs is None or last_pass.stale:

@@ -1,0 +1,56 @@
+"""Ask the libvirt daemon of another host which VMs it no longer runs."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Collection
+from contextlib import closing, suppress
+from typing import Any, Final
+from uuid import UUID
+
+import libvirt
+
+from vswitchctl.drivers.libvirt.listening import PORTS, transport
+from vswitchctl.errors import Unreachable
+from vswitchctl.time_scale import scaled
+
+CONNECT_TIMEOUT: Final = scaled(1.2)
+
+
+def find_departed_domains(address: str, domains: Collection[str]) -> set[str]:
+    """Return those of the names and UUIDs in `domains` that libvirt at this IP address does not run.
+
+    The connection uses TLS, unless this host's own libvirt accepts only plain TCP. There is no fallback,
+    because an attacker could force it by blocking the TLS port. The call can block for minutes if libvirt
+    hangs. Raises Unreachable.
+    """
+    scheme = transport() or "tls"
+    uri = f"qemu+{scheme}://{address}/system"
+    port = next(port for port, name in PORTS if name == scheme)
+    try:
+        # libvirt has no timeout of its own for a port that drops packets.
+        socket.create_connection((address.strip("[]"), port), CONNECT_TIMEOUT).close()
+        with closing(libvirt.openReadOnly(uri)) as connection:
+            return {domain for domain in domains if not _runs(connection, domain)}
+    except (OSError, libvirt.libvirtError) as error:
+        raise Unreachable(f"cannot ask libvirt at {uri}: {error}") from error
+
+
+def _runs(connection: Any, name_or_uuid: str) -> bool:
+    # A list of all domains would silently omit the domains that libvirt's access control hides.
+    lookups = [connection.lookupByName]
+    with suppress(ValueError):
+        UUID(name_or_uuid)
+        lookups.append(connection.lookupByUUIDString)
+    for look_up in lookups:
+        try:
+            state, reason = look_up(name_or_uuid).state()
+        except libvirt.libvirtError as error:
+            if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+                raise
+            continue
+        # In post-copy, the source only serves memory pages, and the VM can never resume there.
+        is_serving_pages = (state, reason) == (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY)
+        if state != libvirt.VIR_DOMAIN_SHUTOFF and not is_serving_pages:
+            return True
+    return False
