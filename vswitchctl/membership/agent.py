@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from vswitchctl.errors import Forbidden, Unreachable
+from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.membership.client import request_grant
 from vswitchctl.membership.credentials import Credentials, read_if_present, write_if_changed
 from vswitchctl.membership.database_role import DatabaseRole
@@ -41,6 +41,7 @@ class Agent:
         identity = credentials.identity_file, credentials.identity_key_file
         if may_register and not credentials.identity_file.exists():
             self._register(cluster, request)
+        self._renew_identity(cluster, request)
         try:
             grant = self._ask_members(cluster, request, *identity)
         except Unreachable:
@@ -73,6 +74,19 @@ class Agent:
         pki = self._credentials.pki["members" if self._role.is_member else "hosts"]
         self._ask_members(cluster, request.changed(action="adopt", contact=contact), pki.certificate, pki.key)
 
+    def _renew_identity(self, cluster: ClusterRecord, request: Request) -> None:
+        """Replace an identity that is not valid yet, as soon as the members accept the replacement."""
+        credentials = self._credentials
+        if (draft := credentials.draft_identity(self._host)) is None:
+            return
+        renewal, key = request.changed(identity=draft.read_text()), credentials.identity_key_file
+        with suppress(Unreachable):  # The old identity is refused if an earlier attempt has replaced it.
+            self._ask_members(cluster, renewal, credentials.identity_file, key)
+        with suppress(Unreachable):  # The next request is made with the old identity, and reports the error.
+            self._ask_members(cluster, request, draft, key)
+            draft.replace(credentials.identity_file)
+            LOG.info("renewed the certificate %s", credentials.identity_file)
+
     def _ask_members(self, cluster: ClusterRecord, request: Request, certificate: Path, key: Path) -> Grant:
         """Return the grant of the first member that has a quorum, or else the newest grant."""
         names = random.sample(list(cluster.members), len(cluster.members))
@@ -83,7 +97,8 @@ class Agent:
             self._failed_members.add(name)
             try:
                 grant = request_grant(cluster.members[name], request, certificate, key)
-            except (Forbidden, Unreachable) as error:
+                self._credentials.check_grant(grant)
+            except (UserError, Unreachable) as error:
                 failures.append(error.message)
                 continue
             if grant.cluster.revision < cluster.revision:

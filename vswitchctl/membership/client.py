@@ -10,6 +10,7 @@ from pydantic import ValidationError
 
 from vswitchctl.cluster.members import CONNECT_TIMEOUT
 from vswitchctl.errors import Forbidden, Unreachable
+from vswitchctl.membership.clocks import NO_CHECK_TIME, check_clock
 from vswitchctl.membership.join_token import JoinToken
 from vswitchctl.membership.messages import (
     JOIN_SERVER_NAME,
@@ -25,23 +26,26 @@ from vswitchctl.pki import pem
 
 def request_grant(member: Contact, request: Request, certificate: Path, key: Path) -> Grant:
     """Send a request to a member whose identity is known. Raises Forbidden, Unreachable and OSError."""
-    context = _context(member.identity)
+    context = _context(None)
     context.load_cert_chain(certificate, key, password=lambda: b"")
-    return _grant_of(_exchange(member.location.service, context, request))
+    return _grant_of(_exchange(member.location.service, context, request, identity=member.identity))
 
 
 def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
     """Send a join request to the first member that presents a certificate from the token's CA.
 
-    No other server receives the secret. Raises Forbidden and Unreachable.
+    No other server receives the secret. Raises Forbidden, Unreachable, and UserError if the clocks differ.
     """
     failures, has_other_ca = [], False
     for service in token.services:
         try:
             ca_request = Request(action="ca", host=token.host)
             # The reply is not authenticated, so trust only the certificate whose fingerprint is checked.
-            ca = pem.normalize(_exchange(service, _context(None), ca_request, source_ip).ca)
+            reply = _exchange(service, _context(None), ca_request, source_ip)
+            ca = pem.normalize(reply.ca)
             if pem.fingerprint(ca) == token.fingerprint:
+                if reply.time is not None:  # A member before release 0.9.0 does not report its time.
+                    check_clock(service[0], reply.time)
                 return _grant_of(_exchange(service, _context(ca), request, source_ip))
             has_other_ca = True
         except Unreachable as error:
@@ -59,7 +63,7 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
 
 
 def _context(accepted: str | None) -> ssl.SSLContext:
-    """Create a context that accepts one identity or one CA. With None, the server is not verified."""
+    """Create a context that accepts one CA. With None, the context does not verify the server."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # Only members have a certificate that `accepted` verifies.
@@ -67,12 +71,18 @@ def _context(accepted: str | None) -> ssl.SSLContext:
         context.verify_mode = ssl.CERT_NONE
     else:
         context.load_verify_locations(cadata=accepted)
+        context.verify_flags |= NO_CHECK_TIME
     return context
 
 
 def _exchange(
-    service: tuple[str, int], context: ssl.SSLContext, request: Request, source_ip: str = ""
+    service: tuple[str, int],
+    context: ssl.SSLContext,
+    request: Request,
+    source_ip: str = "",
+    identity: str = "",
 ) -> Reply:
+    """Send a request and return the reply. With `identity`, the server must have the key of that identity."""
     server_name = JOIN_SERVER_NAME if request.action == "join" else None
     member = f"{service[0]} port {service[1]}"
     try:
@@ -80,6 +90,10 @@ def _exchange(
             socket.create_connection(service, CONNECT_TIMEOUT, (source_ip, 0)) as connection,
             context.wrap_socket(connection, server_hostname=server_name) as tls,
         ):
+            presented = ssl.DER_cert_to_PEM_cert(tls.getpeercert(binary_form=True) or b"")
+            # Compare only the keys, because the member may have renewed its identity.
+            if identity and not pem.have_same_key(presented, identity):
+                raise Unreachable(f"{member}: the server does not have the identity of the member")
             send_message(tls, request)
             reply = Reply.model_validate_json(receive_message(tls))
     except OSError as error:

@@ -9,10 +9,11 @@ from typing import Final
 from pydantic import ValidationError
 
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.membership.clocks import check_dates
 from vswitchctl.membership.messages import Grant
 from vswitchctl.membership.records import CA_KINDS, CaKind, ClusterRecord
 from vswitchctl.pki import authority, pem
-from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.directory import IDENTITY_FILE, Directory
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.pki.text_keys import retain_cluster_key
 
@@ -30,7 +31,7 @@ class Credentials:
         hosts = Directory(pki_dir)
         self.pki: dict[CaKind, Directory] = {"hosts": hosts, "members": hosts.members}
         self.directory = directory or hosts.cluster
-        self.identity_file = self.directory / "identity.crt"
+        self.identity_file = self.directory / IDENTITY_FILE
         self.identity_key_file = self.directory / "identity.key"
         self.removal_mark = self.directory / "removed"
         self._record_file = self.directory / "cluster.json"
@@ -43,6 +44,13 @@ class Credentials:
             identity = pem.create_identity(self._key("identity"), host)
             write_if_changed(self.identity_file, identity)
         return identity
+
+    def draft_identity(self, host: str) -> Path | None:
+        """Return the file of the replacement for an identity that is not valid yet, or None."""
+        draft, identity = self.identity_file.with_suffix(".new"), read_if_present(self.identity_file)
+        if identity and not draft.exists() and not pem.has_started(identity):
+            write_if_changed(draft, pem.create_identity(self._key("identity"), host))
+        return draft if draft.exists() else None
 
     def public_keys(self) -> dict[CaKind, str]:
         return {kind: pem.public_key(self._key(kind)) for kind in CA_KINDS}
@@ -88,11 +96,20 @@ class Credentials:
     def _ca_key_file(self, ca: str) -> Path:
         return self._ca_keys / f"{pem.fingerprint(ca)}.key"
 
+    def check_grant(self, grant: Grant, *, replace: bool = False) -> None:
+        """Raise UserError if `install` would write a certificate that is not valid by this host's clock."""
+        for kind, certificate in grant.certificates.items():
+            pki, bundle = self.pki[kind], grant.ca_bundle(kind)
+            if replace or _needs_renewal(pki, grant.cluster.trust[kind].signer):
+                check_dates(certificate, "the new certificate of this host")
+            if not pem.have_same_content(read_if_present(pki.ca), bundle):
+                check_dates(bundle, "the certificate of the CA")
+
     def install(self, grant: Grant, *, replace: bool = False) -> list[Path]:
         """Write the files of a grant, and return the paths of the renewed certificates.
 
-        An existing certificate is replaced only if it expires soon, is not from the signing CA or does not
-        match its key. If `replace` is true, the certificate is always replaced.
+        An existing certificate is replaced only if it expires soon, is not valid yet, is not from the signing
+        CA or does not match its key. If `replace` is true, the certificate is always replaced.
         """
         for ca in grant.cluster.signing_cas if grant.ca_keys else ():
             self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
@@ -100,7 +117,8 @@ class Credentials:
         renewed = []
         for kind, certificate in grant.certificates.items():
             pki, trust = self.pki[kind], grant.cluster.trust[kind]
-            write_if_changed(pki.ca, trust.bundle)
+            if not pem.have_same_content(read_if_present(pki.ca), bundle := grant.ca_bundle(kind)):
+                write_private(pki.ca, bundle.encode())
             if grant.ca_keys:
                 write_if_changed(pki.ca_key, self.ca_key(trust.signer))
             if replace or _needs_renewal(pki, trust.signer):
@@ -123,6 +141,7 @@ def _needs_renewal(pki: Directory, signer: str) -> bool:
     certificate = read_if_present(pki.certificate)
     return (
         not pem.is_issued_by(certificate, signer)
+        or not pem.has_started(certificate)
         or pem.days_left(certificate) < RENEWAL_DAYS
         or not authority.matches_key(pem.load(certificate), pki.key)
     )

@@ -63,7 +63,12 @@ class Issuer:
         ca_keys = {
             pem.fingerprint(ca): self._credentials.ca_key(ca) for ca in cluster.signing_cas if is_member
         }
-        return Grant(cluster=cluster, certificates=certificates, ca_keys=ca_keys)
+        backdated = {
+            ca: pem.backdate(ca, self._credentials.ca_key(ca))
+            for ca in cluster.signing_cas
+            if not pem.has_started(ca)
+        }
+        return Grant(cluster=cluster, certificates=certificates, ca_keys=ca_keys, backdated=backdated)
 
 
 def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
@@ -93,7 +98,9 @@ def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
 def _adopt(roster: Roster, request: Request, certificate: str) -> Roster:
     name, trust = request.host, roster.cluster.trust
     is_member = _is_certificate_of(certificate, name, trust["members"].signer)
-    if not is_member and not _is_certificate_of(certificate, name, trust["hosts"].signer):
+    is_host = _is_certificate_of(certificate, name, trust["hosts"].signer)
+    # The TLS handshake has not checked the dates.
+    if not (is_member or is_host) or not pem.is_valid_now(certificate):
         raise Forbidden(f"the client certificate is not a current certificate of host '{name}'")
     # A removed member can sign certificates for any name until the rotation has ended.
     if name in roster.hosts or roster.cluster.rotation:
@@ -122,7 +129,16 @@ def _with_report(roster: Roster, request: Request) -> Roster:
         host = host.changed(names=tuple(dict.fromkeys((*host.names, *_certified_names(roster, request)))))
     if request.resigned and name in roster.cluster.members:
         roster, host = roster.without_member(name), host.changed(eligible=False)
-    return roster.with_host(name, host)
+    roster = roster.with_host(name, host)
+    return _with_identity(roster, name, request.identity) if request.identity else roster
+
+
+def _with_identity(roster: Roster, name: str, identity: str) -> Roster:
+    contact = roster.contacts[name]
+    pem.check_identity(identity, name)
+    if not pem.have_same_key(identity, contact.identity):
+        raise Forbidden(f"the new identity of host '{name}' does not have the key of its old identity")
+    return roster.with_contact(name, contact.changed(identity=identity))
 
 
 def _certified_names(roster: Roster, request: Request) -> tuple[str, ...]:

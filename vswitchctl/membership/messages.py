@@ -28,7 +28,8 @@ class Request(Record):
     - 'sync' reports `step` and `serving`. The host authenticates with its identity.
 
     The member issues a certificate for each key in `public_keys`. `certificate` is the current host
-    certificate, whose names are kept. `resigned` is true after the command `db leave`.
+    certificate, whose names are kept. `resigned` is true after the command `db leave`. `identity` replaces an
+    identity that is not valid yet, and must have the same key.
     """
 
     action: Literal["ca", "join", "adopt", "sync"]
@@ -40,12 +41,15 @@ class Request(Record):
     step: int = 0
     serving: bool = False
     resigned: bool = False
+    identity: str = ""
 
 
 class Grant(Record):
     """The certificates and keys that a member sends to a host.
 
     `ca_keys` maps the fingerprint of each CA to its private key. Only a member receives these keys.
+
+    `backdated` maps each CA that is not valid yet to an equivalent certificate that is valid.
 
     `is_current` is false if the replying member has no quorum, and therefore did not store the report.
     """
@@ -55,13 +59,26 @@ class Grant(Record):
     ca_keys: dict[str, str] = Field(default_factory=dict, repr=False)
     is_current: bool = True
     is_removed: bool = False
+    backdated: dict[str, str] = Field(default_factory=dict)
+
+    def ca_bundle(self, kind: CaKind) -> str:
+        """Return the content of ca.crt.
+
+        The signing CA comes first, because `pki issue` uses the first CA in the file.
+        """
+        trust = self.cluster.trust[kind]
+        return "".join(self.backdated.get(ca, ca) for ca in dict.fromkeys((trust.signer, *trust.accepted)))
 
 
 class Reply(Record):
-    """A grant, a CA certificate or an error. If `retryable` is true, another member may succeed."""
+    """A grant, a CA certificate or an error. If `retryable` is true, another member may succeed.
+
+    `time` accompanies the CA certificate, and is the member's time in seconds since 1970.
+    """
 
     grant: Grant | None = None
     ca: str = ""
+    time: float | None = Field(default=None, ge=0, le=2**37)
     error: str = ""
     remedy: str = ""
     retryable: bool = False

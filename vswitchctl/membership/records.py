@@ -96,14 +96,6 @@ class Trust(Record):
     accepted: tuple[str, ...]
     signer: str
 
-    @property
-    def bundle(self) -> str:
-        """Return the content of ca.crt.
-
-        The signing CA comes first, because `pki issue` uses the first CA in the file.
-        """
-        return "".join(dict.fromkeys((self.signer, *self.accepted)))
-
 
 class ClusterRecord(Record):
     """The members and the CAs of the cluster. `revision` increases with each change of this record.
@@ -142,6 +134,11 @@ class Roster:
 
     def with_host(self, name: str, host: HostRecord) -> Roster:
         return Roster(self.cluster, {**self.hosts, name: host}, self.invitations)
+
+    def with_contact(self, name: str, contact: Contact) -> Roster:
+        """Change the contact of a host, also in the list of members."""
+        roster = self.with_host(name, self.hosts[name].changed(contact=contact))
+        return roster.with_member(name) if name in self.cluster.members else roster
 
     def with_invitation(self, name: str, invitation: Invitation) -> Roster:
         return Roster(self.cluster, self.hosts, {**self.invitations, name: invitation})

@@ -8,6 +8,7 @@ import math
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Final
@@ -17,6 +18,7 @@ from pydantic import ValidationError
 from vswitchctl.api.http.limits import Buckets, Slots, site_of
 from vswitchctl.api.http.tls import bind_tcp
 from vswitchctl.errors import Forbidden, VswitchctlError
+from vswitchctl.membership.clocks import NO_CHECK_TIME
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.issuer import Issuer
 from vswitchctl.membership.messages import (
@@ -125,16 +127,17 @@ class MembershipServer:
         """Return a context that accepts the identities of all hosts and the certificates of both CAs."""
         identities = sorted(host.contact.identity for host in roster.hosts.values() if host.contact)
         accepted = "".join((*identities, *(trust.signer for trust in roster.cluster.trust.values())))
-        cached = self._cached_context
-        if cached is not None and cached[0] == accepted:
+        cached, inputs = self._cached_context, accepted + self._credentials.identity_file.read_text()
+        if cached is not None and cached[0] == inputs:
             return cached[1]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.load_cert_chain(self._credentials.identity_file, self._credentials.identity_key_file)
         context.load_verify_locations(cadata=accepted)
         context.verify_mode = ssl.CERT_OPTIONAL
+        context.verify_flags |= NO_CHECK_TIME
         context.sni_callback = self._choose_certificate
-        self._cached_context = accepted, context
+        self._cached_context = inputs, context
         return context
 
     def _choose_certificate(self, connection: Any, server_name: str | None, _: Any) -> None:
@@ -146,7 +149,7 @@ class MembershipServer:
     def _reply(self, roster: Roster, request: Request, certificate: str, ip: str) -> Reply:
         try:
             if request.action == "ca":
-                return Reply(ca=roster.cluster.trust["members"].signer)
+                return Reply(ca=roster.cluster.trust["members"].signer, time=time.time())
             if request.action == "sync":
                 grant = self._issuer.sync(request, certificate)
                 self._on_report()

@@ -138,6 +138,7 @@ def join_cluster(
         public_keys=draft.public_keys(),
     )
     grant = request_join(token, request, str(location.ip))
+    draft.check_grant(grant, replace=True)
     _save_settings(settings)
     stop_daemon()
     DatabaseRole(settings).abandon_database(grant.cluster)

@@ -32,6 +32,9 @@ RENEWAL_INTERVAL: Final = 3600.0
 
 MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.1, 5.0
 
+MIN_CLOCK_STEP: Final = 60.0
+"""If the clock is set by at least this many seconds, the worker checks the certificates again."""
+
 REPORT_TIMEOUT: Final = scaled(20.0)
 """A failure is reported only after it has lasted this many seconds.
 
@@ -54,6 +57,7 @@ class MembershipWorker(Worker):
         self._is_synced = False
         self._due, self._retry_interval, self._failing_since = 0.0, 0.0, math.inf
         self._problem = ""
+        self._clock_offset = time.time() - time.monotonic()
 
     def problems(self) -> tuple[str, ...]:
         return (self._problem,) if self._problem else ()
@@ -77,7 +81,7 @@ class MembershipWorker(Worker):
         is_connected = self._database.connected or (self._observed[1] and self._database.is_downloading)
         observed = self._database.cluster_record(), is_connected
         is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
-        if observed != self._observed or is_renewal_due:
+        if observed != self._observed or is_renewal_due or self._was_clock_set():
             self._observed, self._is_synced = observed, False
             self._due = self._retry_interval = 0.0
         if self._roster_changed.is_set() and self._is_synced:
@@ -88,6 +92,10 @@ class MembershipWorker(Worker):
             self._retry_interval = RENEWAL_INTERVAL if self._attempt() else backoff
             self._due = time.monotonic() + self._retry_interval
         return min(WATCH_INTERVAL, max(0.0, self._due - time.monotonic()))
+
+    def _was_clock_set(self) -> bool:
+        previous, self._clock_offset = self._clock_offset, time.time() - time.monotonic()
+        return abs(self._clock_offset - previous) >= MIN_CLOCK_STEP
 
     def _attempt(self) -> bool:
         """Do the pending work, report a lasting failure, and return whether the work is done."""

@@ -45,6 +45,9 @@ def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
         yield replace(fact, is_managed=is_managed)
     for fact in _inspect_directory(pki.members, settings.host):
         yield replace(fact, home=str(pki.members.path), is_managed=is_managed)
+    # An identity does not expire, so it is of interest only if it is not valid yet.
+    if (identity := _inspect_certificate(pki.identity)).starts > time.time():
+        yield replace(identity, is_managed=True)
     if settings.api_listen and settings.api_cert != pki.certificate:
         yield _inspect_certificate(settings.api_cert, key=settings.api_key)
 
@@ -69,6 +72,7 @@ def _inspect_certificate(
     return CertificateFact(
         path, host, "", common_name(cert), subject_alt_names(cert), cert.not_valid_after_utc.timestamp(),
         None if key is None else matches_key(cert, key), None if ca is None else _is_signed(cert, ca),
+        starts=cert.not_valid_before_utc.timestamp(),
     )  # fmt: skip
 
 
@@ -95,6 +99,12 @@ The value is based on the maximum lifetime that browsers accept (CA/Browser Foru
 
 MAX_CLOCK_SKEW = timedelta(hours=1)
 """Certificates are backdated by this amount, so that clients with a slow clock accept them."""
+
+FIXED_START = datetime(1970, 1, 1, tzinfo=UTC)
+"""CAs and identities are valid from this date, so that it does not matter when they were created.
+
+A host certificate needs a real start date, because browsers limit the length of its validity period.
+"""
 
 LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
 """Every host certificate includes these names, so that a host can connect to itself."""
@@ -146,7 +156,7 @@ def sign_ca(key: Key, subject: str, days: int) -> x509.Certificate:
     """Create the self-signed certificate of a CA."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
     return (
-        _builder(name, name, key.public_key(), days)
+        _builder(name, name, key.public_key(), FIXED_START, days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(key_cert_sign=True, crl_sign=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -295,7 +305,7 @@ def sign_certificate(
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
-        _builder(ca.subject, subject, key, days)
+        _builder(ca.subject, subject, key, datetime.now(UTC) - MAX_CLOCK_SKEW, days)
         .add_extension(x509.SubjectAlternativeName([_parse_alt_name(name) for name in names]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(digital_signature=True), critical=True)
@@ -307,17 +317,16 @@ def sign_certificate(
 
 
 def _builder(
-    issuer: x509.Name, subject: x509.Name, key: ec.EllipticCurvePublicKey, days: int
+    issuer: x509.Name, subject: x509.Name, key: ec.EllipticCurvePublicKey, start: datetime, days: int
 ) -> x509.CertificateBuilder:
-    now = datetime.now(UTC)
     return (
         x509.CertificateBuilder()
         .issuer_name(issuer)
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - MAX_CLOCK_SKEW)
-        .not_valid_after(now + timedelta(days=days))
+        .not_valid_before(start)
+        .not_valid_after(datetime.now(UTC) + timedelta(days=days))
     )
 
 

@@ -8,6 +8,8 @@ from pathlib import Path
 TEXT_KEY_FILE = "text.key"
 """The file in the state directory that contains the host's own key for the texts of applied files."""
 
+IDENTITY_FILE = "identity.crt"
+
 
 @dataclass(frozen=True)
 class Directory:
@@ -35,6 +37,10 @@ class Directory:
     def cluster(self) -> Path:
         """Return the directory of the keys with which the daemon renews this host's certificates."""
         return self.path / "cluster"
+
+    @property
+    def identity(self) -> Path:
+        return self.cluster / IDENTITY_FILE
 
     @property
     def members(self) -> Directory:

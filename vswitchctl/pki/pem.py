@@ -69,10 +69,30 @@ def create_identity(key: str, host: str) -> str:
         .subject_name(name)
         .public_key(private_key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(datetime.now(UTC) - authority.MAX_CLOCK_SKEW)
+        .not_valid_before(authority.FIXED_START)
         .not_valid_after(NO_EXPIRY)
         .add_extension(_NOT_A_CA, critical=True)
     )
+    return builder.sign(private_key, hashes.SHA256()).public_bytes(PEM).decode()
+
+
+def backdate(ca: str, key: str) -> str:
+    """Sign a CA certificate again with a start date in the past. All other fields stay the same.
+
+    The result verifies the same certificates as the original, because it has the same name and key.
+    """
+    original, private_key = load(ca), _load_key(key)
+    builder = (
+        x509.CertificateBuilder()
+        .issuer_name(original.issuer)
+        .subject_name(original.subject)
+        .public_key(private_key.public_key())
+        .serial_number(original.serial_number)
+        .not_valid_before(authority.FIXED_START)
+        .not_valid_after(original.not_valid_after_utc)
+    )
+    for extension in original.extensions:
+        builder = builder.add_extension(extension.value, extension.critical)
     return builder.sign(private_key, hashes.SHA256()).public_bytes(PEM).decode()
 
 
@@ -111,6 +131,34 @@ def fingerprint(certificate: str) -> str:
 
 def days_left(certificate: str) -> int:
     return (load(certificate).not_valid_after_utc - datetime.now(UTC)).days
+
+
+def has_started(certificate: str) -> bool:
+    return load(certificate).not_valid_before_utc <= datetime.now(UTC)
+
+
+def is_valid_now(certificate: str) -> bool:
+    return has_started(certificate) and days_left(certificate) >= 0
+
+
+def have_same_key(certificate: str, other: str) -> bool:
+    """Check whether two certificates have the same public key. A damaged certificate matches none."""
+    try:
+        return load(certificate).public_key() == load(other).public_key()
+    except (UserError, *_DAMAGED):
+        return False
+
+
+def have_same_content(bundle: str, other: str) -> bool:
+    """Check whether two lists of certificates differ at most in their signatures, which are random."""
+    try:
+        first, second = (
+            [certificate.tbs_certificate_bytes for certificate in x509.load_pem_x509_certificates(text)]
+            for text in (bundle.encode(), other.encode())
+        )
+    except _DAMAGED:
+        return False
+    return first == second
 
 
 def is_issued_by(certificate: str, ca: str) -> bool:

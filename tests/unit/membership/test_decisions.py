@@ -80,4 +80,4 @@ def test_a_second_removal_during_a_rotation_retires_all_earlier_cas() -> None:
     for _ in range(3):
         roster = confirm_and_continue(roster, "hv1", "hv2")
     assert roster.cluster.rotation == ""
-    assert [trust.bundle for trust in roster.cluster.trust.values()] == ["third", "third"]
+    assert list(roster.cluster.trust.values()) == [Trust(accepted=("third",), signer="third")] * 2

@@ -1,8 +1,9 @@
-"""Check the expiry date, private key, CA and host name of each TLS certificate."""
+"""Check the dates, private key, CA and host name of each TLS certificate."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
@@ -82,6 +83,13 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
     if certificate.unknown:
         yield "error", f"cannot be read: {certificate.unknown}", remedy
         return
+    if certificate.starts > now:
+        start, clock = (datetime.fromtimestamp(seconds, UTC) for seconds in (certificate.starts, now))
+        yield (
+            "error",
+            f"is not valid before {start:%Y-%m-%d %H:%M} UTC",
+            f"if it is not {clock:%Y-%m-%d %H:%M} UTC now, correct this host's clock. Otherwise, {remedy}",
+        )
     days = days_left(certificate, now)
     if days < 0:
         yield "error", f"expired {counted(-days, 'day')} ago", remedy

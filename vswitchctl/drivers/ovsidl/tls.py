@@ -76,8 +76,8 @@ class Identity:
     def check(self) -> ssl.SSLContext:
         """Validate the client's own certificate, and return the TLS context for one connection.
 
-        Raises UserError if the certificate is unreadable, has expired or is not signed by ca.crt. This gives
-        the user a clear error, whereas the server would reject the certificate without explanation.
+        Raises UserError if the certificate is unreadable, is not valid now or is not signed by ca.crt. This
+        gives the user a clear error, whereas the server would reject the certificate without explanation.
         """
         # Import `cryptography` here, because the import takes 50 ms and only TLS needs it.
         from cryptography import x509
@@ -93,6 +93,13 @@ class Identity:
         if certificate.not_valid_after_utc < datetime.now(UTC):
             expiry_date = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
             raise UserError(f"the certificate {directory}/host.crt expired on {expiry_date}", ISSUE_REMEDY)
+        if certificate.not_valid_before_utc > (now := datetime.now(UTC)):
+            raise UserError(
+                f"the certificate {directory}/host.crt is not valid before "
+                f"{certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC, but the clock of this host has "
+                f"{now:%Y-%m-%d %H:%M} UTC",
+                f"correct the clock if it is wrong. Otherwise, {CERTIFICATE_REMEDY}",
+            )
         return context
 
     @contextlib.contextmanager

@@ -111,7 +111,7 @@ class CertificateFact:
 
     - `host` is the host that the certificate must be issued to, and is empty if any host is acceptable.
     - `name` is the subject name, and `names` contains all names for which the certificate is valid.
-    - `expires` is the expiry time in seconds since 1970.
+    - `starts` and `expires` are the start and the end of the validity period, in seconds since 1970.
     - `key` is true if the certificate matches its private key, and None if the key is unavailable.
     - `ca` is true if vswitchctl's certificate authority (CA) signed the certificate, and None if the CA
       certificate is unavailable.
@@ -131,6 +131,7 @@ class CertificateFact:
     authority: bool = False
     home: str = ""
     is_managed: bool = False
+    starts: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
