@@ -8,16 +8,18 @@ import sys
 
 from tests.support.installed.checkout import CHECKOUT, RELEASES, native_release
 from tests.support.installed.packages import prepare_package
+from tests.support.installed.previous_release import prepare_previous_package
 from tests.support.installed.roots import HYPERVISOR, PLAIN_HOST, prepare_root
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/prepare-installed", description=__doc__)
-    parser.add_argument(
-        "--site", action="store_true", help="also prepare the site test, for Debian 12 and 13"
-    )
+    parser.add_argument("--upgrade", action="store_true", help="also build the previous release's package")
+    parser.add_argument("--site", action="store_true", help="prepare all tests, for Debian 12 and 13")
     arguments = parser.parse_args()
     prepare_root(native_release(), PLAIN_HOST, prepare_package(native_release()))
+    if arguments.site or arguments.upgrade:
+        prepare_previous_package()
     if arguments.site:
         subprocess.run([CHECKOUT / "scripts/guest"], stdout=subprocess.DEVNULL, check=True)
         for release in RELEASES:

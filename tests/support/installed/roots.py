@@ -48,6 +48,10 @@ HYPERVISOR = Role(
 )
 
 
+def cache_directory() -> Path:
+    return Path(_run_debian_root('echo "$cache"', stdout=subprocess.PIPE).stdout.strip())
+
+
 def prepare_bare_root(release: int) -> Path:
     """Return a minimal Debian root directory. Create it first if it is not cached."""
     _run_debian_root(f"ensure_bare_root {RELEASES[release]} {release}")
