@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import logging
+import os
+import syslog
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, TextIO
 
 from vswitchctl.control_characters import escape_line
 
@@ -16,6 +18,16 @@ ABOUT: Final = ("topology", "entity", "bridge", "operation")
 """A log call can pass these keys in `extra=` to name the objects that the message concerns."""
 
 TEXT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+
+JOURNAL_TEXT: Final = TEXT.removeprefix("%(asctime)s ")
+"""The journal records the time of each line by itself."""
+
+PRIORITIES: Final = (
+    (logging.CRITICAL, syslog.LOG_CRIT),
+    (logging.ERROR, syslog.LOG_ERR),
+    (logging.WARNING, syslog.LOG_WARNING),
+    (logging.INFO, syslog.LOG_INFO),
+)
 
 
 class TextLines(logging.Formatter):
@@ -46,6 +58,23 @@ class JsonLines(logging.Formatter):
         return escape_line(json.dumps(line, ensure_ascii=False, default=str))
 
 
+class JournalHandler(logging.StreamHandler[TextIO]):
+    """Starts each line with its priority, which the journal removes from the text (sd-daemon(3))."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        priority = next((number for level, number in PRIORITIES if record.levelno >= level), syslog.LOG_DEBUG)
+        return "\n".join(f"<{priority}>{line}" for line in super().format(record).split("\n"))
+
+
+def _is_stderr_the_journal() -> bool:
+    """Compare standard error with $JOURNAL_STREAM, which child processes inherit (systemd.exec(5))."""
+    try:
+        status = os.fstat(2)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
 def about(owner: Owner) -> dict[str, str]:
     """Return the `extra=` fields that name the topology and the object that a log message is about."""
     return {"topology": owner.topology, "entity": owner.entity}
@@ -53,8 +82,9 @@ def about(owner: Owner) -> dict[str, str]:
 
 def set_up(level: str, form: Literal["text", "json"]) -> None:
     """Send the log to standard error."""
-    handler = logging.StreamHandler()
-    handler.setFormatter(JsonLines() if form == "json" else TextLines(TEXT))
+    is_journal = _is_stderr_the_journal()
+    handler = JournalHandler() if is_journal else logging.StreamHandler()
+    handler.setFormatter(JsonLines() if form == "json" else TextLines(JOURNAL_TEXT if is_journal else TEXT))
     logging.basicConfig(level=level, handlers=[handler])
     # Suppress the debug messages of asyncio and pyroute2, which would log every netlink call.
     for library in ("asyncio", "pyroute2"):

@@ -54,11 +54,15 @@ class Worker:
 
     def close(self) -> None:
         """Stop the background thread, and wait for a running task to finish."""
+        self.stop()
+        if self._thread.is_alive():
+            self._thread.join()
+
+    def stop(self) -> None:
+        """Ask the background thread to end after a running task, and return without waiting."""
         with self._changed:
             self._closed = True
             self._changed.notify()
-        if self._thread.is_alive():
-            self._thread.join()
 
     def _run(self) -> None:
         timeout: float | None = None

@@ -4,10 +4,14 @@ from functools import partial
 
 import pytest
 
+from tests.support.alerts import LONG_ENOUGH, assert_no_alert
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
+from tests.support.lab.problem_reports import ProblemReports
 from tests.support.lab.vm_lab import HOST, IPV4, IPV6, MAC, TOPOLOGY, VM, VmLab, running_vm_lab
 
 TO_VM = BrokenPath(trace=("client", VM), verify=("shop", "--from", "client", "--to", VM))
+
+SLOW_BOOT_MINUTES = 8
 
 OTHER_MAC = "52:54:00:bb:00:07"
 MOVED_IPV4 = IPV4.replace("10.1.0.", "10.7.0.")
@@ -93,6 +97,16 @@ FAULTS = (
 @pytest.mark.parametrize("fault", FAULTS, ids=str)
 def test_fault_is_reported(lab, fault):
     check_fault(lab, fault)
+
+
+def test_booting_vm_fires_no_alert_and_logs_no_error(lab):
+    reports = ProblemReports(lab, HOST)
+    restart_vm(lab)
+    booting = reports.scrape_with("vm-interface")
+    reports.wait_for_start("vm-interface", ("still booting",))
+    lab.configure_vm()
+    assert_no_alert([booting] * SLOW_BOOT_MINUTES + [reports.clear_scrape()] * LONG_ENOUGH)
+    assert not reports.lines(" ERROR ")
 
 
 def test_vm_that_is_paused_or_shut_off_is_no_fault(lab):

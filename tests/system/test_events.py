@@ -31,13 +31,14 @@ from vswitchctl.diagnostics.telemetry.metric_families import (
     NAT_BYTES,
     NAT_DROPS,
     NAT_PACKETS,
+    PROBLEM,
     UPLINK_LOOPS,
 )
 
 stack = fresh_stack
 
-ELSEWHERE = frozenset({UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
-"""This topology does not produce these metrics. test_loops.py, test_dhcp.py and test_nat.py check them."""
+ELSEWHERE = frozenset({PROBLEM, UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
+"""This topology does not produce these metrics. The tests of faults, loops, DHCP and NAT check them."""
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

@@ -12,6 +12,7 @@ from vswitchctl.diagnostics.doctor.protections import findings as protection_fin
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.health.assemble import create_health_checks
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
+from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.inventory.mac_table import MacTableService
 from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.diagnostics.inventory.protections import ProtectionService
@@ -74,6 +75,7 @@ class Host:
         hand_over: Callable[[str, str, str], None],
         aborted: Callable[[str], None],
         process_problems: Callable[[], tuple[str, ...]],
+        problem_monitor: ProblemMonitor,
         settings: Callable[[], Settings],
     ) -> None:
         """Create the services that the API routes call.
@@ -130,7 +132,14 @@ class Host:
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)
         self.counters = CounterService(self.flows, loop)
         self.collector = Collector(
-            self.counters, loop, store, running.running, acl_log.journal, instruments, self.health.views
+            self.counters,
+            loop,
+            store,
+            running.running,
+            acl_log.journal,
+            instruments,
+            self.health.views,
+            problem_monitor,
         )
         self.protections = ProtectionService(local_store.read, loop)
         self.verification = VerifyService(

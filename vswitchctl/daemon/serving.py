@@ -13,12 +13,14 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
+from vswitchctl.api.status import find_watched_problems
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.loop_setup import ChangeNotifier
 from vswitchctl.daemon.readiness import report_ready
 from vswitchctl.diagnostics.doctor.collect import Doctor
+from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
@@ -83,7 +85,8 @@ def serve_api(
         subscribe=notifier.subscribe,
     )
     coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
-    host = Host(
+    problem_monitor = ProblemMonitor(lambda: find_watched_problems(host, peers, local_store, settings))
+    host: Host = Host(
         name=settings.host,
         store=site_store,
         local_store=local_store,
@@ -97,6 +100,7 @@ def serve_api(
         hand_over=coordinator.send,
         aborted=coordinator.aborted,
         process_problems=_monitor_process_problems(settings, local_store, restart_events, stack),
+        problem_monitor=problem_monitor,
         settings=lambda: place.settings,
     )
     notifier.subscribe(coordinator.wake)
@@ -112,6 +116,7 @@ def serve_api(
             roll_back=host.writer.roll_back_unconfirmed,
             journal=journal,
         ),
+        problem_monitor,
     ]
     for worker in workers:
         stack.callback(worker.close)

@@ -1,4 +1,4 @@
-"""Injects a fault into a lab, and checks that every command tells the truth about it."""
+"""Injects a fault into a lab, and checks that every command, the log and the alerts tell the truth."""
 
 import json
 import time
@@ -6,12 +6,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from prometheus_client.parser import text_string_to_metric_families
-
-from tests.support.api.rest import rest
+from tests.support.alerts import samples
 from tests.support.lab.labs import Lab
+from tests.support.lab.problem_reports import ProblemReports, scrape
 from tests.support.waiting import until
-from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 
 REPORT_TIMEOUT = scaled(10.0)
@@ -58,6 +56,8 @@ class Fault:
 def check_fault(lab, fault):
     """Check the reports before the fault, during the fault, and after the repair."""
     _wait_until_all_is_well(lab, fault, "before the fault")
+    reports = ProblemReports(lab, fault.host)
+    reports.clear_scrape()
     try:
         fault.inject(lab)
         _check_reports(lab, fault, time.monotonic())
@@ -67,9 +67,11 @@ def check_fault(lab, fault):
             _check_path(lab, path, trace_code=1 if fault.kind == "switch" else 2, verify_code=1)
         for path in fault.working_paths:
             _check_path(lab, path, trace_code=0, verify_code=0)
+        reports.check_start(fault.kind)
     finally:
         fault.repair(lab)
     _wait_until_all_is_well(lab, fault, "after the repair")
+    reports.check_end(fault.kind)
 
 
 def read_status(lab, host=ASKED_HOST):
@@ -126,12 +128,7 @@ def _doctor_faults(lab):
 
 
 def _faulty_samples(lab, host):
-    with rest(lab.machine(host).path(API_SOCKET)) as http:
-        text = http.get("http://vswitchctl/metrics").raise_for_status().text
-    (family,) = (
-        family for family in text_string_to_metric_families(text) if family.name == "vswitchctl_health"
-    )
-    return [sample for sample in family.samples if sample.value != 1]
+    return [sample for sample in samples(scrape(lab, host), "vswitchctl_health") if sample.value != 1]
 
 
 def _check_path(lab, path, trace_code, verify_code):

@@ -9,6 +9,7 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from vswitchctl import __version__
+from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port
 from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks, Row
@@ -42,7 +43,8 @@ class Collector:
         operations: Callable[[], int],
         journal: Journal,
         instruments: Instruments,
-        health: ReadHealth = lambda _: (),
+        health: ReadHealth,
+        problems: ProblemMonitor,
     ) -> None:
         """Create the collector. `operations` returns the number of operations that are in progress."""
         self._counters = counters
@@ -52,6 +54,7 @@ class Collector:
         self._journal = journal
         self._instruments = instruments
         self._health = health
+        self._problems = problems
         self._sums = Sums()
 
     def collect(self) -> Iterator[Metric]:
@@ -65,6 +68,7 @@ class Collector:
         yield _build_metric(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
         yield from self._topologies(last_pass)
         yield _build_metric(metric_families.HEALTH, _health_rows(health))
+        yield from self._problem_metrics(health)
         yield from self._bridges(last_pass, counts)
         for hooks in load_hooks(MetricsHooks).values():
             yield from (_build_metric(gauge.family, gauge.read(last_pass, health)) for gauge in hooks.gauges)
@@ -72,6 +76,15 @@ class Collector:
         yield from self._daemon()
         yield from self._event_metrics()
         yield from self._instruments.collect()
+
+    def _problem_metrics(self, health: Iterable[HealthView]) -> Iterator[Metric]:
+        self._problems.notice(health)
+        rows = [
+            ((problem.kind, problem.severity, problem.topology, problem.entity, problem.cause), 1.0)
+            for problem in self._problems.problems
+        ]
+        yield _build_metric(metric_families.PROBLEM, rows)
+        yield _build_unlabelled_metric(metric_families.STATUS_CHECKS, self._problems.checks)
 
     def _topologies(self, last: Pass) -> Iterator[Metric]:
         rows = [

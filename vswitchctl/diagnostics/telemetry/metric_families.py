@@ -62,6 +62,21 @@ HEALTH = Family(
         "health is unknown."
     ),
 )
+PROBLEM = Family(
+    "vswitchctl_problem",
+    "gauge",
+    ("kind", "severity", "topology", "entity", "cause"),
+    (
+        "The value is 1 for each problem that `vswitchctl status` reports, and the time series ends with the "
+        "problem. The label 'severity' has the value 'down', 'degraded' or 'unknown'."
+    ),
+)
+STATUS_CHECKS = Family(
+    "vswitchctl_status_checks_total",
+    "counter",
+    (),
+    "Number of times that the daemon has looked for problems in the background.",
+)
 PORTS = (
     *_port_counter_pair(
         "packets",
@@ -340,7 +355,8 @@ FAULT_GAUGES = (UPLINK_LOOPS,)
 """Each of these gauges is 1 while its fault, such as a network loop, is present."""
 
 FAMILIES: tuple[Family, ...] = (
-    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
+    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, PROBLEM, STATUS_CHECKS,
+    *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
     DHCP_UP, UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
     RULE_DROPS, TENANT_RX_PACKETS, TENANT_TX_PACKETS, TENANT_RX_BYTES, TENANT_TX_BYTES, TENANT_DROPS,
     NAT_PACKETS, NAT_BYTES, NAT_DROPS,

@@ -1,0 +1,190 @@
+"""Collect the status of the site, for `vswitchctl status` and for the daemon's own monitor of problems."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterator, Mapping, Set
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from vswitchctl.api.dependencies import PREFIX
+from vswitchctl.api.fan_out import Peers, located, parsed
+from vswitchctl.api.host import Host
+from vswitchctl.api.routes.hosts import own_views, read_others
+from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.named_hosts import read_named_hosts
+from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.diagnostics.doctor import hosts as host_checks
+from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status
+from vswitchctl.diagnostics.health.other_hosts import missing_host
+from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
+from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.features.audit.audited import audited_in_site
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.state.hosts import PeerRequest, StoredHost
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.inventory import PartView
+from vswitchctl.model.views.status import ProblemView, StatusView
+from vswitchctl.settings import Settings
+from vswitchctl.time_scale import scaled
+
+DOCTOR_TIMEOUT: Final = scaled(30.0)
+
+V = TypeVar("V", bound=View)
+
+
+@dataclass(frozen=True, slots=True)
+class _Scope:
+    """The part of the site that a status report covers, in addition to this host.
+
+    - `peers` are the hosts to ask, and `named_hosts` are the hosts that must have connected to the database.
+    - If `peers_report_themselves`, the report omits the problems that the peers can see by themselves.
+    """
+
+    known: Mapping[str, StoredHost]
+    intent: Intent
+    peers: Set[str] = frozenset()
+    named_hosts: Set[str] = frozenset()
+    peers_report_themselves: bool = False
+
+
+def read_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
+    """Return the status of the whole site, or only of this host."""
+    known: Mapping[str, StoredHost] = {}
+    intent: Intent = {}
+    # Ignore an unreachable database here, because the diagnostic checks report it.
+    with suppress(Unreachable):
+        known, intent = peers.known(), host.store.read()
+    if all_hosts:
+        scope = _Scope(known, intent, known.keys() - {host.name}, _hosts_of(intent))
+    else:
+        scope = _Scope(known, _topologies_on(host.name, intent))
+    return _status(host, peers, scope)
+
+
+def find_watched_problems(
+    host: Host, peers: Peers, own_store: Database, settings: Settings
+) -> tuple[ProblemView, ...]:
+    """Return this host's share of the site's problems. The shares of all hosts add up to the whole status.
+
+    A share has the host's own problems, and those that only a comparison with its neighbours reveals. Its
+    cost does not grow with the number of hosts, and it needs no replica of the whole database.
+    """
+    known: Mapping[str, StoredHost] = {}
+    intent: Intent = {}
+    with suppress(Unreachable):
+        known, intent = peers.registered(), _topologies_on(host.name, own_store.read())
+    named_hosts = _hosts_of(intent)
+    # One host also looks at the other topologies, because a topology may have no running host at all.
+    if own_store is not host.store and own_store.connected and host.name == min(known, default=""):
+        with suppress(Unreachable):
+            named_hosts |= read_named_hosts(settings)
+    scope = _Scope(known, intent, neighbours(host.name, known), named_hosts, peers_report_themselves=True)
+    return _status(host, peers, scope).problems
+
+
+def neighbours(host: str, hosts: Collection[str]) -> set[str]:
+    """Return the hosts before and after `host`, in a ring of all hosts that is sorted by name."""
+    ring = sorted({host, *hosts})
+    position = ring.index(host)
+    return {ring[position - 1], ring[(position + 1) % len(ring)]} - {host}
+
+
+def _hosts_of(intent: Intent) -> set[str]:
+    return {name for stored in intent.values() for name in stored.hosts}
+
+
+def _topologies_on(host: str, intent: Intent) -> Intent:
+    return {name: stored for name, stored in intent.items() if stored.concerns(host)}
+
+
+def _status(host: Host, peers: Peers, scope: _Scope) -> StatusView:
+    intent = scope.intent
+    # The cheapest health check is enough to learn whether a peer replies.
+    kinds = (("kind", "host"),) if scope.peers_report_themselves else ()
+    health_replies = peers.ask_all(
+        PeerRequest(f"{PREFIX}/health", kinds, seconds=HEALTH_TIMEOUT), scope.peers
+    )
+    part_replies = _query_peers(peers, scope.peers, "/topologies:parts")
+    health = [*host.health.views(), *_health_of_others(health_replies, scope)]
+    health += map(missing_host, sorted(scope.named_hosts - scope.known.keys() - {host.name}))
+
+    # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
+    stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
+    findings = _diagnose(host, peers, scope, {host.name, *scope.peers} - stopped)
+    parts = [*host.inventory.parts(), *parse_successful_replies(part_replies, PartView)] if intent else []
+    parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
+    reported = {(part.topology, part.host) for part in parts}
+    silent_topologies = {
+        name
+        for name, stored in intent.items()
+        if any((name, peer) not in reported for peer in (stored.hosts & scope.named_hosts) - {host.name})
+    }
+    if scope.peers_report_themselves:
+        parts = [part for part in parts if part.host == host.name]
+    view = site_status(health, intent, parts, findings, silent_topologies)
+    return view.model_copy(update={"audited": audited_in_site(intent)})
+
+
+def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> Iterator[HealthView]:
+    for host, reply in replies.items():
+        try:
+            views = parsed(reply, HealthView)
+        except VswitchctlError as error:
+            yield silent_host(host, error)
+        else:
+            yield from () if scope.peers_report_themselves else views
+
+
+def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[FindingView]:
+    """Run the checks of `vswitchctl doctor` on the hosts, and look for split brain and clock skew."""
+    known, peer_names = scope.known, hosts - {host.name}
+    asked_at = time.time()
+    doctor_replies, host_replies = (
+        _query_peers(
+            peers, set() if scope.peers_report_themselves else peer_names, "/doctor", DOCTOR_TIMEOUT
+        ),
+        _query_peers(peers, peer_names, "/hosts"),
+    )
+    findings: list[FindingView] = []
+    if host.name in hosts:
+        findings += located(host.doctor(), host.name)
+    if peer_names:
+        views = [*(own_views(host, known) if host.name in hosts else ()), *read_others(known, host_replies)]
+        findings += host_checks.findings(views, asked_at, time.time())
+    for peer, reply in doctor_replies.items():
+        try:
+            findings += parsed(reply, FindingView)
+        except VswitchctlError as error:
+            findings.append(
+                FindingView(
+                    host=peer,
+                    area="daemon",
+                    check="doctor",
+                    level="error",
+                    found=f"the checks of host {peer} did not finish: {error.message}",
+                    remedy=f"Run this command on host {peer}: vswitchctl doctor",
+                )
+            )
+    return findings
+
+
+def _query_peers(
+    peers: Peers, hosts: Set[str], path: str, timeout: float = HEALTH_TIMEOUT
+) -> Mapping[str, Future[Reply]]:
+    return peers.ask_all(PeerRequest(f"{PREFIX}{path}", seconds=timeout), hosts)
+
+
+def parse_successful_replies(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
+    """Yield the objects in the API replies of remote hosts.
+
+    Skip failed requests, because the health check already reports unreachable hosts.
+    """
+    for reply in replies.values():
+        with suppress(VswitchctlError):
+            yield from parsed(reply, view)
