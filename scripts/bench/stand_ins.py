@@ -111,6 +111,9 @@ class OvsStandIn:
         """Everything is applied at once."""
         return True
 
+    def reconfigure(self) -> None:
+        """Do nothing, because the simulated switch loses no status."""
+
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Do nothing, because the simulated switch samples no packets."""
 

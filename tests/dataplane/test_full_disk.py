@@ -1,24 +1,29 @@
-"""A database member with a full disk is reported, and one command repairs it."""
+"""A database member with a full disk is reported, and is repaired once the disk has room again."""
 
 from __future__ import annotations
 
 import contextlib
-import errno
+import json
 import mmap
 import re
 import time
 from collections.abc import Iterator
-from pathlib import Path
+from functools import partial
 
 import pytest
 
 from tests.support.commands import run
 from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
+from tests.support.full_disk import full, leave_room, small_disk
 from tests.support.waiting import until
 from vswitchctl.cluster.faults import faults
+from vswitchctl.cluster.member_repair import repair_member
+from vswitchctl.cluster.own_member import LocalMemberMonitor
+from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.member_file import read_topology_names
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.time_scale import scaled
 
 SIZE = "600k"
 """Room for a database and its copy, and soon full."""
@@ -27,34 +32,47 @@ SIZE = "600k"
 @pytest.fixture
 def three() -> Iterator[list[Host]]:
     """The last one's state directory is a small disk of its own."""
-    with hosts(3) as made:
-        directory = made[-1].settings.state_dir
-        directory.mkdir(parents=True)
-        run("mount", "-t", "tmpfs", "-o", f"size={SIZE}", "none", str(directory))
+    with hosts(3) as made, small_disk(made[-1].settings.state_dir, SIZE):
         try:
             unite(*made)
             yield made
         finally:
             made[-1].end()
-            run("umount", str(directory))
-
-
-@contextlib.contextmanager
-def full(directory: Path) -> Iterator[None]:
-    filling = directory / "filling"
-    with filling.open("wb", buffering=0) as file:
-        try:
-            while True:
-                file.write(b"x" * 1000)
-        except OSError as error:
-            assert error.errno == errno.ENOSPC
-    yield
-    filling.unlink()
 
 
 def said(host: Host) -> str:
     """By `vswitchctl db status`, of errors."""
     return " ".join(f"{one.found} {one.remedy}" for one in faults(host.db.status()) if one.level == "error")
+
+
+def look(host: Host) -> str:
+    """Run the check that the host's daemon runs in the background, and return its problems."""
+    monitor = LocalMemberMonitor(host.db, partial(repair_member, host.settings))
+    monitor.look()
+    return " ".join(monitor.problems())
+
+
+def test_a_member_that_could_not_store_its_vote_is_restarted(three: list[Host]) -> None:
+    first, second, third = three
+    with contextlib.closing(Client(first.remote, host="hv1")) as client:
+        client.write(lans("l", "first"), {})
+
+    def pad(padding: str) -> None:
+        change = {"op": "update", "table": "Topology", "where": [], "row": {"description": padding}}
+        run("ovsdb-client", "transact", first.remote, json.dumps([DATABASE, change]))
+        until(lambda: padding.encode() in third.file.read_bytes(), "the follower has stored the change")
+        time.sleep(scaled(0.5))  # The commit record follows.
+
+    leave_room(third.file, 20, pad)
+    assert any(member.here and member.role == "leader" for member in first.db.status().members)
+    with full(third.settings.state_dir):
+        first.kill()
+        until(lambda: "has failed, because the disk" in look(third), "the member gives up in the election")
+    look(third)
+    with contextlib.closing(Client(second.remote, host="hv2")) as client:
+        until(lambda: third.db.status().writable, "the two members have a quorum")
+        client.write(lans("l", "last"), {})
+    assert said(third) == ""
 
 
 def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host]) -> None:
@@ -90,10 +108,12 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
             assert "would fail at its next start" in said(third) and "vswitchctl db compact" in said(third)
             with pytest.raises(UserError, match="No space left"):
                 third.upkeep.compact()
+            look(third)
+            assert "would fail at its next start" in said(third)
         write(2)
         assert "would fail at its next start" in said(third), "room alone does not mend the log"
 
-        third.upkeep.compact()
+        look(third)
 
         assert said(third) == ""
         third.kill()

@@ -50,8 +50,6 @@ def test_a_traceback_is_one_text() -> None:
 OF_NOTHING = {
     "cannot read the file %s, so the daemon assumes that no interface or network has passed to another "
     "tenant while it was stopped: %s",
-    "cannot write the file %s, so a restart of the daemon may flush the connections of the wrong "
-    "interfaces: %s",
     "the background task '%s' failed with an internal error and will be retried",
     "libvirt refused a change to a libvirt network: %s",
     "libvirt network '%s' was not deleted, because these VMs still use the network: %s",
@@ -63,7 +61,6 @@ OF_NOTHING = {
     "a defect in vswitchctl stopped the reconcile loop of switch %s",
     "the background task '%s' failed and will be retried: %s",
     "cannot read the intent database, so the ACL log uses the cached rules: %s",
-    "cannot write the file %s, so the hit counts of some ACL rules will be lost when the daemon restarts: %s",
     "cannot read the file %s, so the earlier hit counts of some ACL rules are lost: %s",
     "cannot check the switches for faults: %s",
     "cannot read the failed targets from %s: %s",
@@ -81,7 +78,6 @@ OF_NOTHING = {
         "cannot read the file %s, so the daemon cannot clean up what earlier topologies left on remote "
         "switches: %s"
     ),
-    "cannot write the list of remote switches to the file %s: %s",
     "the host uses the uplink %s directly, without Open vSwitch, until the intent database replies",
     "to protect the host's IP stack, vswitchctl added a filter to these devices: %s",
     "%s: %s. The loop has made no progress for %.0f seconds. The stack traces follow:\n%s",

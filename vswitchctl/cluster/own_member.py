@@ -1,16 +1,16 @@
-"""Check the local database server periodically for faults such as a full disk or a damaged log."""
+"""Check the local database server periodically for faults such as a full disk, and repair what it left."""
 
 from __future__ import annotations
 
-import logging
+from collections.abc import Callable
+from contextlib import suppress
 
 from vswitchctl.cluster.faults import find_local_faults
 from vswitchctl.cluster.members import Cluster
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.model.views.database import ClusterView
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
-
-LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = scaled(30.0)
 """The database server is checked at this interval. Each check reads the whole Raft log."""
@@ -32,9 +32,11 @@ class LocalMemberMonitor(Worker):
     This class is thread-safe. The method `problems` never waits for the server or its disk.
     """
 
-    def __init__(self, member: Cluster) -> None:
+    def __init__(self, member: Cluster, repair: Callable[[], None] = lambda: None) -> None:
+        """Create the monitor. It calls `repair` if the log is damaged or the server refuses a request."""
         super().__init__("check the database server of this host", self.look)
         self._member = member
+        self._repair = repair
         self._problems: tuple[str, ...] = ()
 
     def problems(self) -> tuple[str, ...]:
@@ -43,20 +45,22 @@ class LocalMemberMonitor(Worker):
 
     def look(self) -> float:
         """Check the database server once, and return the seconds until the next check."""
-        problems, delay = self._check()
-        for problem in problems:
-            if problem not in self._problems:
-                LOG.warning("%s", problem)
-        self._problems = problems
+        self._problems, delay = self._check()
         return delay
 
     def _check(self) -> tuple[tuple[str, ...], float]:
         try:
             # This host may join the cluster at any time, so do not cache whether it has a database.
-            has_server = self._member.here
-            faults = find_local_faults(self._member.status()) if has_server else ()
+            faults = find_local_faults(self._status()) if self._member.here else ()
             return tuple(fault.found for fault in faults), CHECK_INTERVAL
         except VswitchctlError as error:
             return (error.message,), RETRY_INTERVAL
         except OSError as error:  # Retry later, because the database file may be missing only briefly.
             return (f"cannot read the database file of this host: {error}",), RETRY_INTERVAL
+
+    def _status(self) -> ClusterView:
+        with suppress(UserError):
+            if not (view := self._member.status()).damage:
+                return view
+        self._repair()
+        return self._member.status()

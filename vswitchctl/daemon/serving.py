@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
 
 from vswitchctl.api.app import create_app
 from vswitchctl.api.host import Host
@@ -14,6 +15,7 @@ from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
 from vswitchctl.api.status import find_watched_problems
+from vswitchctl.cluster.member_repair import repair_member
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
@@ -157,7 +159,9 @@ def _monitor_process_problems(
 
     Return a function that lists the current problems, such as repeated crashes.
     """
-    member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
+    member = stack.enter_context(
+        closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT), partial(repair_member, settings)))
+    )
     member.start()
     membership_problems = start_membership(settings, store, stack)
     return lambda: (*restarts.problems(), *member.problems(), *membership_problems())

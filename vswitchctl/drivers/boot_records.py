@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)
@@ -26,6 +27,7 @@ class NicRecords:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
+        self._retried = RetriedWrite(directory, "the next boot will not know how the host uses its NICs")
 
     def read(self) -> dict[str, str]:
         """Read all files in the directory, and return {NIC name: file contents}."""
@@ -37,16 +39,16 @@ class NicRecords:
 
     def write(self, texts: Mapping[str, str]) -> None:
         """Write each NIC's file if its text has changed, and delete the files of unlisted NICs."""
+        self._retried(lambda: self._replace(texts))
+
+    def _replace(self, texts: Mapping[str, str]) -> None:
         old_texts = self.read()
-        try:
-            for nic, text in texts.items() - old_texts.items():
-                write_private(self.directory / nic, text.encode())
-            for nic in old_texts.keys() - texts.keys():
-                (self.directory / nic).unlink(missing_ok=True)
-            if old_texts and not texts:
-                self.directory.rmdir()
-        except OSError as error:
-            LOG.warning("cannot record the NICs for the next boot in %s: %s", self.directory, error.strerror)
+        for nic in old_texts.keys() - texts.keys():
+            (self.directory / nic).unlink(missing_ok=True)
+        for nic, text in texts.items() - old_texts.items():
+            write_private(self.directory / nic, text.encode())
+        if old_texts and not texts:
+            self.directory.rmdir()
 
 
 class BootRecords:

@@ -16,6 +16,7 @@ from ovsdbapp.backend.ovs_idl import idlutils
 
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.compiler.gc_pause import without_collecting
+from vswitchctl.drivers.full_disk import explain_failed_write
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.transaction import MAYBE_STORED, Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
@@ -381,6 +382,11 @@ class IntentConnection(Client):
                     "send the request to the daemon of a host that is a member of the database cluster: "
                     f"{', '.join(hosts_of(self.remote))}"
                 ),
+            )
+        if cause := explain_failed_write(error.get("details", ""), is_local=self.remote.startswith(UNIX)):
+            raise ApplyError(
+                f"the intent database cannot store the change: {cause}",
+                "free some space on that disk, and try again",
             )
         if error.get("error") != "constraint violation":
             raise ApplyError(

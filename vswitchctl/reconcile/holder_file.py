@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.pki.private_file import write_private
@@ -29,6 +31,9 @@ class HolderFile:
 
     def __init__(self, directory: Path | None = None, name: str = "") -> None:
         self._path = None if directory is None else directory / f"{name}.json"
+        self._write = RetriedWrite(
+            self._path, "a restart of the daemon may flush the connections of the wrong interfaces"
+        )
 
     def read(self) -> list[Entry]:
         """Return the saved entries. The list is empty if the file is missing or damaged."""
@@ -53,14 +58,7 @@ class HolderFile:
         """Replace the saved entries. A failure is only logged, so that a full disk stops no change."""
         if self._path is None:
             return
-        try:
-            if rows := list(entries):
-                write_private(self._path, json.dumps(rows).encode())
-            else:
-                self._path.unlink(missing_ok=True)
-        except OSError as error:
-            LOG.warning(
-                "cannot write the file %s, so a restart of the daemon may flush the connections of the wrong "
-                "interfaces: %s",
-                self._path, error,
-            )  # fmt: skip
+        if rows := list(entries):
+            self._write(partial(write_private, self._path, json.dumps(rows).encode()))
+        else:
+            self._write(partial(self._path.unlink, missing_ok=True))

@@ -33,6 +33,7 @@ from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.handle import LoopHandle, RemoteLoops
 from vswitchctl.reconcile.holder_file import HolderFile
 from vswitchctl.reconcile.host_state import HostState
+from vswitchctl.reconcile.lost_status import LostStatus
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
@@ -159,6 +160,7 @@ class Loop:
         self._stopping = False
         self._backoff = BackOff()
         self._dead_tunnels = DeadTunnels()
+        self._lost_status = LostStatus(state.ovs)
         self.failed_ports = frozenset[PortKey]()
         self._known: Intent = {}
         self._step = PassStep()
@@ -322,7 +324,12 @@ class Loop:
 
     def _await_work(self) -> bool:
         with self._wake:
-            deadlines = self._backoff.next_due(), self._dead_tunnels.next_due, self.state.uses.next_due
+            deadlines = (
+                self._backoff.next_due(),
+                self._dead_tunnels.next_due,
+                self.state.uses.next_due,
+                self._lost_status.next_due,
+            )
             due = min((deadline for deadline in deadlines if deadline is not None), default=None)
             # If the host's state could not be read, try again after RETRY_INTERVAL seconds.
             if self._pass.stale:
@@ -392,6 +399,7 @@ class Loop:
         flows.open_zones(self.ovs)
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
+        self._lost_status.repair(devices.netlink, devices.ovs)
         if devices.overtaken:
             self.mark()
         done = Pass(

@@ -15,6 +15,7 @@ from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.rtnl import RTM_GETLINK
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP, ifinfmsg
 
+from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.pyroute2_calls import (
     call_iproute,
@@ -82,6 +83,7 @@ class UplinkDevices:
 
     def __init__(self, file: Path) -> None:
         self._file = file
+        self._write = RetriedWrite(file, "a restarted daemon may bring up an uplink that was set down")
         self._brought_up: dict[str, int] = {}
         with suppress(OSError, ValueError, TypeError):  # Ignore a missing or corrupt state file.
             self._brought_up = dict(json.loads(file.read_text(encoding="utf-8")))
@@ -99,9 +101,4 @@ class UplinkDevices:
             # A warning is enough, because the health checks will report that the device is down.
             LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
         self._brought_up = indexes
-        try:
-            self._file.write_text(json.dumps(indexes), encoding="utf-8")
-        except OSError as error:
-            LOG.warning(
-                "cannot write the list of uplink devices to the file %s: %s", self._file, error.strerror
-            )
+        self._write(lambda: self._file.write_text(json.dumps(indexes), encoding="utf-8"))

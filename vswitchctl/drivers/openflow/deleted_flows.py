@@ -7,8 +7,10 @@ import logging
 import threading
 from collections import defaultdict
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 
+from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.model.flow import CountedFlow, cookie
 from vswitchctl.pki.private_file import write_private
 
@@ -26,6 +28,9 @@ class DeletedFlowCounts:
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
+        self._retried = RetriedWrite(
+            file, "the hit counts of some ACL rules will be lost when the daemon restarts"
+        )
         self._lock = threading.Lock()
         self._bridges = defaultdict[str, Counts](dict, {} if file is None else _read(file))
 
@@ -53,17 +58,7 @@ class DeletedFlowCounts:
     def _write(self) -> None:
         if self._file is None:
             return
-        try:
-            write_private(self._file, json.dumps(self._bridges).encode())
-        except OSError as error:
-            LOG.warning(
-                (
-                    "cannot write the file %s, so the hit counts of some ACL rules will be lost when the "
-                    "daemon restarts: %s"
-                ),
-                self._file,
-                error,
-            )
+        self._retried(partial(write_private, self._file, json.dumps(self._bridges).encode()))
 
 
 def _read(file: Path) -> dict[str, Counts]:

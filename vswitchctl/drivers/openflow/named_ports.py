@@ -106,6 +106,9 @@ class NamedPorts:
         """Return True immediately. This driver does not use OVSDB, so it has no transactions to wait for."""
         return True
 
+    def reconfigure(self) -> None:
+        """Do nothing, because the port numbers come from the switch itself."""
+
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Do nothing, because sFlow can be configured only through OVSDB."""
 

@@ -141,6 +141,15 @@ class IncrementNextCfgCommand(Command):
         self.result = txn.get_increment_new_value()
 
 
+class ReconfigureCommand(Command):
+    """Increments `next_cfg` in a transaction without other changes, in which `Row.increment` does nothing."""
+
+    def run_idl(self, txn: Any) -> None:
+        if (root := root_row(self.api.tables)) is not None:
+            root.verify("next_cfg")
+            root.next_cfg += 1
+
+
 def root_row(tables: Any) -> Any:
     """Return the only row of the table Open_vSwitch, or None if the database is empty."""
     return next(iter(tables["Open_vSwitch"].rows.values()), None)

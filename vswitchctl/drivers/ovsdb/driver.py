@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers.full_disk import explain_failed_write
 from vswitchctl.drivers.ovsdb.bridge_commands import DeleteBridgeCommand, SetBridgeCommand
 from vswitchctl.drivers.ovsdb.commands import (
     ChangeCommand,
     IncrementNextCfgCommand,
     IndexRowsCommand,
+    ReconfigureCommand,
     root_row,
 )
 from vswitchctl.drivers.ovsdb.observed_state import RowReader, Snapshot, restrict_to_topologies
@@ -34,6 +37,7 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.resources import ObservedOvs, PortKey, PortQueue
+from vswitchctl.settings import UNIX
 from vswitchctl.time_scale import scaled
 
 Progress = Callable[[int], None]
@@ -154,7 +158,7 @@ class OvsdbDriver:
             failures += refused
             if refusal is not None:
                 refused_ids = {id(failure.change) for failure in refused}
-                reason = _describe_refusal(refusal)
+                reason = _describe_refusal(refusal, self._database.remote)
                 failures += [Failure(change, reason) for change in batch if id(change) not in refused_ids]
             if progress is not None:
                 progress(len(batch))
@@ -262,6 +266,14 @@ class OvsdbDriver:
             next_cfg = root.next_cfg if root and self.connected else 0
         return self._zone_timeouts.assign(zones, next_cfg)
 
+    def reconfigure(self) -> None:
+        """Make ovs-vswitchd apply its configuration and store its status again. Raises Unreachable.
+
+        If the database refuses the request, the status stays as it is, so the caller will ask again.
+        """
+        with suppress(TransactionRefused):
+            self._database.commit([ReconfigureCommand(self._api)])
+
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Make ovs-vswitchd reconnect to the sFlow collectors if `sources` changed. Raises Unreachable."""
         command = SetSflowSourcesCommand(self._api, sources)
@@ -363,7 +375,8 @@ def _sort_changes(changes: Sequence[Change]) -> list[Change]:
     return sorted(changes, key=lambda change: _ORDER.index(_COMMANDS[change.action, change.kind]))
 
 
-def _describe_refusal(refusal: TransactionRefused) -> str:
+def _describe_refusal(refusal: TransactionRefused, remote: str) -> str:
     """Describe the database's error in one line."""
     reason = f"{refusal.error}: {refusal.details}" if refusal.details else refusal.error
+    reason = explain_failed_write(refusal.details or "", is_local=remote.startswith(UNIX)) or reason
     return f"Open vSwitch's database refused the change: {reason}"

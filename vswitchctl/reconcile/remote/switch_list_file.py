@@ -8,8 +8,10 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
+from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.model.document.placement import RemoteSwitch
 from vswitchctl.model.state.resources import Owner, parse_owner
 from vswitchctl.pki.private_file import write_private
@@ -31,6 +33,7 @@ class KnownSwitches:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._write = RetriedWrite(path, "a restarted daemon may not clean up the remote switches")
 
     def read(self) -> dict[str, tuple[RemoteSwitch, BridgesByTopology]]:
         """Read the list of remote switches from the file. Return {} if the file is missing or damaged."""
@@ -66,10 +69,7 @@ class KnownSwitches:
             }
             for place, (switch, parts) in switches.items()
         }
-        try:
-            write_private(self._path, json.dumps(content).encode())
-        except OSError as error:
-            LOG.warning("cannot write the list of remote switches to the file %s: %s", self._path, error)
+        self._write(partial(write_private, self._path, json.dumps(content).encode()))
 
 
 def _parse_bridge_owners(of: Mapping[str, list[str]]) -> BridgesByTopology:

@@ -1,0 +1,60 @@
+"""Repair this host's database member after a full disk, as soon as the disk has room again."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+from typing import Final
+
+from vswitchctl.cluster.own_member import REPLY_TIMEOUT
+from vswitchctl.drivers.processes.database_copy import DATABASE
+from vswitchctl.drivers.processes.directory_lock import lock_directory
+from vswitchctl.drivers.processes.intent_server import IntentServer
+from vswitchctl.drivers.processes.member_file import find_log_fault
+from vswitchctl.errors import UserError
+from vswitchctl.settings import Settings
+
+LOG = logging.getLogger(__name__)
+
+SPARE_BYTES: Final = 2**18
+"""A repair waits until the disk has room for a copy of the database file, and for this many more bytes."""
+
+
+def repair_member(settings: Settings) -> None:
+    """Restart a server that has given up, or rewrite a Raft log that has gaps.
+
+    Raises UserError if the member needs the user's help, and Unreachable if its server does not reply.
+    """
+    server = IntentServer(settings)
+    if not server.clustered:
+        return
+    has_room = shutil.disk_usage(server.file.parent).free >= server.file.stat().st_size + SPARE_BYTES
+    if _has_failed(settings):
+        if not has_room:
+            raise UserError(
+                f"this host's database member has failed, because the disk of {server.file} is full",
+                "free some space on that disk",
+            )
+        server.check_log()  # A failed server writes no snapshot, and would not start with a damaged log.
+        with lock_directory(settings.run_dir):
+            if _has_failed(settings):  # A command may have replaced the member in the meantime.
+                server.down()
+                server.up()
+                LOG.info("restarted the database member, which had failed to write its log")
+    elif has_room and (damage := find_log_fault(server.file)):
+        server.command("ovsdb-server/compact", DATABASE)
+        LOG.info("rewrote the log of the database member, which was damaged (%s)", damage)
+
+
+def _has_failed(settings: Settings) -> bool:
+    """Check whether the server still has the database, but has closed its Raft state for good.
+
+    A server does that if it cannot store its vote (raft_handle_write_error and raft_run in ovsdb/raft.c).
+    """
+    server = IntentServer(settings, REPLY_TIMEOUT)
+    server.says("connected")  # This raises Unreachable if the member has left its cluster instead.
+    try:
+        server.command("cluster/status", DATABASE)
+    except UserError as error:
+        return "unknown cluster" in error.message
+    return False

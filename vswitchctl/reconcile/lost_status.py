@@ -1,0 +1,52 @@
+"""Make ovs-vswitchd write the status of its ports again if the stored status cannot be right.
+
+ovs-vswitchd writes the number and the error of every port after each reconfiguration. It does not repeat that
+transaction if it fails, for example on a full disk (bridge_run in vswitchd/bridge.c). A working port then has
+no number in the database, and gets no flows, until something causes the next reconfiguration.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+
+from vswitchctl.logs import about
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
+from vswitchctl.reconcile.backoff import BackOff
+from vswitchctl.reconcile.protocol import Ovs
+
+LOG = logging.getLogger(__name__)
+
+
+def doubtful_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> set[Owner]:
+    """Return the owners of the ports that lack a number or have an error, although no device is missing."""
+    ports = ovs.owned.ports
+    return {
+        ports[key].owner
+        for key in (ports.keys() - ovs.ofports.keys()) | (ports.keys() & ovs.errors.keys())
+        if key.bridge in ovs.owned.bridges
+        and (key not in ovs.errors or all(name in netlink.devices for name in ports[key].devices(key.name)))
+    }
+
+
+class LostStatus:
+    """Requests reconfigurations, with the usual back-off, for as long as a port's status is doubtful."""
+
+    def __init__(self, ovs: Ovs) -> None:
+        self._ovs = ovs
+        self._backoff = BackOff()
+        self._doubtful = set[Owner]()
+
+    @property
+    def next_due(self) -> float | None:
+        return self._backoff.next_due()
+
+    def repair(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
+        """Call this after each pass. A new doubt causes no request, as the status may be on its way."""
+        earlier, self._doubtful = self._doubtful, doubtful_ports(netlink, ovs)
+        now = time.monotonic()
+        overdue = [owner for owner in earlier & self._doubtful if not self._backoff.waiting(owner, now)]
+        self._backoff.note(self._doubtful, earlier, set())
+        if overdue:
+            LOG.debug("asking Open vSwitch for the status of %s", overdue[0].text, extra=about(overdue[0]))
+            self._ovs.reconfigure()
