@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from vswitchctl.compiler.cache import Cache, SameObjects, Step, Value, step
 from vswitchctl.compiler.feature_hooks import Collected
 from vswitchctl.compiler.flows import FlowCompiler
+from vswitchctl.compiler.function_caches import COMPILATIONS_PER_CLEARING, clear_function_caches
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.compiler.inputs import (
     APPS,
@@ -178,6 +179,7 @@ class Compiler:
         self._apps = apps
         self._compilers: dict[str, TopologyCompiler] = {}
         self._cache = _create_cache(apps)
+        self._compilations = 0
 
     def find_culprit(self, facts: Facts, age: Callable[[TunnelEnds], tuple[bool, ...]]) -> str | None:
         """Find the topology whose tunnels caused the last compile error. Return its name, or None.
@@ -214,6 +216,9 @@ class Compiler:
         To report progress, this method calls `begin(name)` before each topology, and `begin('')` before work
         that all topologies share.
         """
+        self._compilations += 1
+        if self._compilations % COMPILATIONS_PER_CLEARING == 0:
+            clear_function_caches()
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
             for name in sorted({*intent, *({keep} & self._compilers.keys())})

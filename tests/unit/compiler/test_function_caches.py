@@ -1,0 +1,21 @@
+"""The daemon forgets the cached values of entities that no longer exist."""
+
+from __future__ import annotations
+
+from openflow_apps.acl.app import _rule_cache
+from vswitchctl.compiler.compile import Compiler
+from vswitchctl.compiler.function_caches import COMPILATIONS_PER_CLEARING
+from vswitchctl.model.state import Facts, Owner
+from vswitchctl.model.state.resources import parse_owner
+
+
+def test_a_compiler_empties_the_caches_now_and_then() -> None:
+    compiler, facts = Compiler(()), Facts(host="hv1")
+    owner, rule = parse_owner("gone/nodes/n1"), _rule_cache(Owner("gone", "acls/web"), 0, 1)
+    compiler.compile({}, facts)
+    assert parse_owner("gone/nodes/n1") is owner
+
+    for _ in range(COMPILATIONS_PER_CLEARING):
+        compiler.compile({}, facts)
+    assert parse_owner("gone/nodes/n1") is not owner
+    assert _rule_cache(Owner("gone", "acls/web"), 0, 1) is not rule
