@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.cluster.faults import faults
+from vswitchctl.cluster.server_update import restart_if_updated
 from vswitchctl.cluster.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
@@ -220,6 +221,7 @@ class Cluster:
             "size": self._server.file.stat().st_size,
             "file": str(self._server.file),
             "free": shutil.disk_usage(self._server.file.parent).free,
+            "replaced_file": self._server.find_replaced_file(),
             "schema_version": str(schema.get("version", "")),
         }
         if not self._server.clustered:
@@ -227,6 +229,13 @@ class Cluster:
         raft = self.raft_status()
         damage = find_log_fault(self._server.file)
         return ClusterView(kind="cluster", damage=damage, **raft._asdict(), **common)
+
+    def maintain(self, view: ClusterView) -> float | None:
+        """Do the upkeep that the server needs in the state `view`. Raises Unreachable or UserError.
+
+        Return the seconds after which the caller should try again, or None if nothing is waiting.
+        """
+        return restart_if_updated(self._settings, view)
 
     def raft_status(self) -> RaftStatus:
         """Return this member's Raft state without checking its log. Raises Unreachable or UserError."""

@@ -27,7 +27,7 @@ Waiting for the reply can delay the daemon's shutdown.
 
 
 class LocalMemberMonitor(Worker):
-    """Checks this host's database server in the background.
+    """Checks and maintains this host's database server in the background.
 
     This class is thread-safe. The method `problems` never waits for the server or its disk.
     """
@@ -51,8 +51,11 @@ class LocalMemberMonitor(Worker):
     def _check(self) -> tuple[tuple[str, ...], float]:
         try:
             # This host may join the cluster at any time, so do not cache whether it has a database.
-            faults = find_local_faults(self._status()) if self._member.here else ()
-            return tuple(fault.found for fault in faults), CHECK_INTERVAL
+            if not self._member.here:
+                return (), CHECK_INTERVAL
+            view = self._status()
+            faults = tuple(fault.found for fault in find_local_faults(view))
+            return faults, self._member.maintain(view) or CHECK_INTERVAL
         except VswitchctlError as error:
             return (error.message,), RETRY_INTERVAL
         except OSError as error:  # Retry later, because the database file may be missing only briefly.

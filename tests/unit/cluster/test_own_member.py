@@ -25,6 +25,9 @@ class Member:
             raise self.view
         return self.view
 
+    def maintain(self, view: ClusterView) -> None:
+        pass
+
 
 def view(**changed: object) -> ClusterView:
     """Of a healthy member beside one that is not reachable."""

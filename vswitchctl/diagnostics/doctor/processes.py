@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from vswitchctl import config_file
 from vswitchctl.model.state.host_facts import HostFacts
@@ -11,7 +12,8 @@ from vswitchctl.settings import PREFIX
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Report processes that keep crashing, a stopped supervisor, and unusable listen addresses."""
+    """Report processes that crash or missed an update, a stopped supervisor, and unusable addresses."""
+    yield from _check_updates(facts)
     for name, (problem, log) in sorted(facts.restarts.items()):
         yield FindingView(
             area="daemon", check=name, level="error", found=problem,
@@ -41,5 +43,26 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 f"add the address to the host, or correct the setting '{setting}'. The setting is in "
                 f"the file {config_file.FILE} or in the environment variable "
                 f"{PREFIX + setting.upper()}. Then run: vswitchctl restart"
+            ),
+        )
+
+
+def _check_updates(facts: HostFacts) -> Iterator[FindingView]:
+    warning = partial(FindingView, area="daemon", check="updates", level="warning")
+    if facts.database.cluster is not None and (file := facts.database.cluster.replaced_file):
+        yield warning(
+            found=f"the update of {file} has not taken effect in the server of the intent database",
+            remedy=(
+                "wait two minutes: the daemon restarts the server if the new program runs and the other "
+                "members can keep the quorum. To restart the server in any case, run: sudo vswitchctl down "
+                "&& sudo vswitchctl up"
+            ),
+        )
+    if file := facts.switch.replaced_file:
+        yield warning(
+            found=f"the update of {file} has not taken effect in the private Open vSwitch",
+            remedy=(
+                "restart Open vSwitch, which interrupts the traffic of this host: sudo vswitchctl down && "
+                "sudo vswitchctl up"
             ),
         )

@@ -8,6 +8,7 @@ from typing import Any
 
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.ovsdb.select import Row, as_list, select
+from vswitchctl.drivers.processes.program_files import ProgramRecord
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.host_facts import BridgeFact, MirrorFact, SwitchFacts
@@ -68,7 +69,15 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
         bridges=tuple(_parse_bridge(row, tables["Controller"]) for row in tables["Bridge"]),
         connections=connections,
         mirrors=mirrors,
+        replaced_file=_find_replaced_file(rundir),
     )
+
+
+def _find_replaced_file(rundir: Path) -> str:
+    """Check the processes that vswitchctl started. The system restarts its own Open vSwitch."""
+    records = {name: ProgramRecord(rundir / f"{name}.pid") for name in ("ovsdb-server", "ovs-vswitchd")}
+    files = (record.find_replaced_file(name) for name, record in records.items() if record.file.exists())
+    return next(filter(None, files), "")
 
 
 def _read_mirrors(remote: str) -> Iterator[MirrorFact]:

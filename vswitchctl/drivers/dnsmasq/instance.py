@@ -23,6 +23,7 @@ from typing import Final
 
 from vswitchctl.drivers.netns import enter, runs_in
 from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
+from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
 from vswitchctl.time_scale import scaled
 
@@ -154,6 +155,23 @@ class Instance:
         except FileNotFoundError:
             return ""
 
+    def find_replaced_file(self) -> str:
+        """Return the program or library that an update has replaced since dnsmasq started, or ''."""
+        if not self.has_process:
+            return ""
+        try:
+            return ProgramRecord(self.pidfile).find_replaced_file(find_dnsmasq())
+        except UserError:  # dnsmasq is uninstalled, so there is nothing newer to start.
+            return ""
+
+    def can_restart(self) -> bool:
+        """Check whether the installed dnsmasq runs and accepts the settings.
+
+        `update` has to finish an interrupted change first, and restarts dnsmasq anyway.
+        """
+        check = "--test", f"--conf-file={self.directory / SETTINGS}"
+        return self._read(LOADED) is not None and program_output(find_dnsmasq(), *check) is not None
+
     def update(self, files: Mapping[str, str]) -> bool:
         """Write the configuration files, and start, restart or reload dnsmasq to apply them.
 
@@ -218,6 +236,7 @@ class Instance:
         program = find_dnsmasq()
         self.stop()
         self._prepare_directory()
+        ProgramRecord(self.pidfile).write(program)
         # A temporary thread enters the network namespace, so that the caller's namespace does not change.
         with ThreadPoolExecutor(1) as thread:
             thread.submit(self._start, program).result()

@@ -1,8 +1,8 @@
 """The keeper, a process that supervises dnsmasq even while the vswitchctl daemon is stopped.
 
-The keeper restarts dnsmasq after a crash, repairs its packet filtering, and proxies DHCPv6. It also relays
-dnsmasq's queries to the upstream DNS servers, because dnsmasq's namespace is isolated from the host's
-network.
+The keeper restarts dnsmasq after a crash or an update, repairs its packet filtering, and proxies DHCPv6. It
+also relays dnsmasq's queries to the upstream DNS servers, because dnsmasq's namespace is isolated from the
+host's network.
 """
 
 from __future__ import annotations
@@ -33,6 +33,9 @@ from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 
+UPDATE_CHECK_INTERVAL = 10.0
+"""The keeper checks at this interval whether an update has replaced dnsmasq or one of its libraries."""
+
 
 class Keeper:
     """Supervises all dnsmasq instances whose configuration files are under one directory."""
@@ -51,6 +54,26 @@ class Keeper:
 
     async def run(self) -> None:
         """Supervise the dnsmasq instances until the process receives SIGTERM."""
+        await asyncio.gather(self._follow_instances(), self._follow_updates())
+
+    async def _follow_updates(self) -> None:
+        """Restart each dnsmasq whose program was updated. A thread does that, so DNS relaying goes on."""
+        while True:
+            await asyncio.sleep(UPDATE_CHECK_INTERVAL)
+            await asyncio.to_thread(self._restart_updated_instances)
+
+    def _restart_updated_instances(self) -> None:
+        for instance in list_instances(self._directory):
+            if not instance.find_replaced_file():
+                continue
+            with lock_directory(self._directory):
+                try:
+                    if instance.find_replaced_file() and instance.can_restart():
+                        instance.start()
+                except (VswitchctlError, OSError) as error:
+                    self._log.add(process_name(instance.owner), LOG_COMMAND, str(error))
+
+    async def _follow_instances(self) -> None:
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGHUP, self._changed.set)
         # This process starts with SIGHUP blocked, so that the signal cannot arrive before its handler is set.

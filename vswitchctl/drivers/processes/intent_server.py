@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
@@ -17,9 +18,19 @@ from vswitchctl.drivers.processes.database_access import tls_arguments
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.filter_process import FilterProcess, listen_at
-from vswitchctl.drivers.processes.member_file import find_log_fault, read_member_addresses
+from vswitchctl.drivers.processes.member_file import (
+    find_log_fault,
+    has_conversion_without_data,
+    read_member_addresses,
+)
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
+from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
+from vswitchctl.drivers.processes.server_versions import (
+    aborts_on_conversion_without_data,
+    compatibility_options,
+    lacks_compatibility_options,
+)
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.pki.directory import Directory
@@ -36,6 +47,9 @@ COMMAND_TIMEOUT: Final = scaled(30.0)
 
 The server replies only once per iteration of its main loop, and compacting 100 MB takes several seconds.
 """
+
+REJOIN_TIMEOUT: Final = scaled(10.0)
+"""After a restart, a member gets this many seconds to reconnect to its cluster."""
 
 
 def schema_file() -> Path:
@@ -104,10 +118,36 @@ class IntentServer:
         """
         if not self.clustered and self.daemon.pid is None:
             self.prepare()
-        self.start()
+        if self._endangers_older_members():
+            self.restart()
+        else:
+            self.start()
         self.upgrade_schema()
         if self.clustered:
             self.open_gate()
+
+    def restart(self) -> None:
+        """Replace the running processes with new ones. Raises UserError and Unreachable."""
+        pid = self.daemon.pid
+        self.close_gate()
+        # Unlike SIGTERM, this command makes a leader hand over its role (raft_close in ovsdb/raft.c).
+        with suppress(Unreachable, UserError):
+            if pid is not None:
+                self.command("exit")
+                wait_exit(pid, GRACE_TIMEOUT)
+        self.down()
+        self.start()
+        self.wait(REJOIN_TIMEOUT, "==", {"connected": True})
+        self.open_gate()
+
+    def find_replaced_file(self) -> str:
+        """Return the program or library of a running server that an update has replaced, or ''."""
+        return self.daemon.find_replaced_file() or self.gate.find_replaced_file()
+
+    def _endangers_older_members(self) -> bool:
+        """Check whether a schema conversion by the running server could crash other members."""
+        pid = self.daemon.pid
+        return pid is not None and self.clustered and lacks_compatibility_options(pid)
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
         """Check that this host has the free TCP ports and valid certificates to join a database cluster.
@@ -154,7 +194,7 @@ class IntentServer:
         """
         uses_tls = self.address().startswith("ssl:")
         options = tls_arguments(self._members.path) if uses_tls else ()
-        arguments = (f"--remote=punix:{self.socket}", *options, str(self.file))
+        arguments = (f"--remote=punix:{self.socket}", *options, *compatibility_options(), str(self.file))
         try:
             start_database(self._ovsdb_server("intent", *arguments), self.socket)
         except UserError:
@@ -163,7 +203,15 @@ class IntentServer:
             raise
 
     def check_log(self) -> None:
-        """Raise UserError if this host's Raft log is so damaged that ovsdb-server would reject it."""
+        """Raise UserError if this host's Raft log is damaged, or too new for its ovsdb-server."""
+        if aborts_on_conversion_without_data() and has_conversion_without_data(self.file):
+            raise UserError(
+                (
+                    "ovsdb-server cannot start, because a member with Open vSwitch 3.2 or later has "
+                    "converted the intent database in a way that this host's older Open vSwitch cannot read"
+                ),
+                "follow 'Recover a member that has crashed' in docs/how-to/upgrade-debian.md",
+            )
         fault = find_log_fault(self.file)
         if fault:
             local = self.address()
@@ -200,6 +248,14 @@ class IntentServer:
         In a cluster, the upgrade applies to all members. Return (previous schema version, this release's
         schema version). Raises UserError and Unreachable.
         """
+        if self._endangers_older_members():
+            raise UserError(
+                (
+                    "cannot upgrade the schema, because an earlier release started this host's database "
+                    "server, and its conversion would crash members that have Open vSwitch 3.1"
+                ),
+                "restart the daemon, which also upgrades the schema: vswitchctl restart",
+            )
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:

@@ -15,7 +15,8 @@ from vswitchctl.pki.private_file import write_private
 Entry = tuple[Schema | None, Any]
 """A Raft log entry, as the pair (schema, transaction).
 
-The schema is None for an ordinary change. If the schema is set, the transaction contains the entire database.
+The schema is None for an ordinary change. If the schema is set, the transaction contains the entire database,
+or is None for a schema conversion that keeps the data (see `server_versions.py`).
 """
 
 
@@ -28,10 +29,9 @@ def write_standalone(file: Path, member: Path) -> None:
     """
     run_tool("cluster-to-standalone", str(file), str(member))
     entries = _read_entries(member)
-    schema, first = next((schema, index) for index, (schema, _) in reversed([*enumerate(entries)]) if schema)
+    schema = next(schema for schema, _ in reversed(entries) if schema)
     if run_tool("db-version", str(file)).strip() != schema.get("version", ""):
-        changes = [change for _, change in entries[first:] if change is not None]
-        write_private(file, b"".join(map(encode_record, [schema, *changes])))
+        write_private(file, b"".join(map(encode_record, [schema, *_current_changes(entries)])))
     read_file(file, schema)
 
 
@@ -66,15 +66,32 @@ def read_topology_names(member: Path) -> set[str]:
     Unlike ovsdb-server, this function can read a damaged log in which entries are missing.
     """
     names: dict[str, str] = {}
-    for schema, change in _read_entries(member):
-        if schema is not None:
-            names.clear()
-        for uuid, row in (change or {}).get("Topology", {}).items():
+    for change in _current_changes(_read_entries(member)):
+        for uuid, row in change.get("Topology", {}).items():
             if row is None:
                 names.pop(uuid, None)
             elif "name" in row:
                 names[uuid] = row["name"]
     return set(names.values())
+
+
+def has_conversion_without_data(member: Path) -> bool:
+    """Check whether a Raft log has an entry that Open vSwitch 3.1.0 cannot read."""
+    try:
+        return any(schema is not None and change is None for schema, change in _read_entries(member))
+    except UserError:  # `find_log_fault` describes the damage.
+        return False
+
+
+def _current_changes(entries: list[Entry]) -> list[Any]:
+    """Return the last copy of the entire database in a Raft log, followed by the later transactions."""
+    changes: list[Any] = []
+    for schema, change in entries:
+        if change is not None:
+            if schema is not None:
+                changes.clear()
+            changes.append(change)
+    return changes
 
 
 def _read_entries(member: Path) -> list[Entry]:

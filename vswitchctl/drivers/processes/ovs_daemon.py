@@ -11,6 +11,7 @@ from typing import Final
 
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid
+from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
 from vswitchctl.settings import answers
 from vswitchctl.time_scale import scaled
@@ -61,6 +62,19 @@ class OvsDaemon:
         """Return the path of the control socket, which defaults to the name that ovs-appctl(8) expects."""
         return self.unixctl or self.rundir / f"{self.program}.{self.pid}.ctl"
 
+    def find_replaced_file(self) -> str:
+        """Return the program or library that an update has replaced since the daemon started, or ''."""
+        if self.pid is None:
+            return ""
+        try:
+            return ProgramRecord(self.pidfile).find_replaced_file(find_program(self.program))
+        except UserError:  # The program is uninstalled, so there is nothing newer to start.
+            return ""
+
+    def is_program_usable(self) -> bool:
+        """Check whether the installed program runs, which it may not do in the middle of an update."""
+        return program_output(find_program(self.program), "--version") is not None
+
     def start(self) -> str:
         """Start the daemon if necessary, and wait until it is ready. Raises UserError on failure.
 
@@ -69,9 +83,11 @@ class OvsDaemon:
         if self.pid is not None:
             return ""
         self.pidfile.unlink(missing_ok=True)
+        program = find_program(self.program)
+        ProgramRecord(self.pidfile).write(program)
         command = [
             *("nice", "-n", NICENESS),
-            find_program(self.program),
+            program,
             *("--detach", "--no-chdir", f"--pidfile={self.pidfile}", f"--log-file={self.log}"),
             *("-vconsole:err", "-vsyslog:off", "-vfile:info"),
             *([f"--unixctl={self.unixctl}"] if self.unixctl else []),
@@ -105,7 +121,7 @@ class OvsDaemon:
         )
 
     def stop(self) -> None:
-        """Stop the process, and delete its pidfile and control socket.
+        """Stop the process, and delete its pidfile, program record and control socket.
 
         Raises UserError if the process does not exit.
         """
@@ -115,7 +131,7 @@ class OvsDaemon:
                 f"cannot stop {self.program} (process {pid})",
                 "run 'dmesg' to find out why the process hangs in the kernel",
             )
-        for path in (self.pidfile, self.unixctl):
+        for path in (self.pidfile, ProgramRecord(self.pidfile).file, self.unixctl):
             if path is not None:
                 path.unlink(missing_ok=True)
 

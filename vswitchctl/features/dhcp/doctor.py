@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck, RunningHost
+from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, list_instances
 from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
@@ -50,9 +51,23 @@ def check_stored_settings(facts: HostFacts) -> Iterator[FindingView]:
             )
 
 
+def check_updates(_: RunningHost) -> Iterator[FindingView]:
+    """Warn if a dnsmasq process still runs a program or a library that an update has replaced."""
+    for file in sorted({instance.find_replaced_file() for instance in list_instances(DIRECTORY)} - {""}):
+        yield _finding(
+            level="warning",
+            found=f"the update of {file} has not taken effect in the DHCP and DNS services",
+            remedy=(
+                "wait a minute, because the services restart as soon as the new program works. If this "
+                "warning stays, finish or repeat the update, and check the program with: dnsmasq --version"
+            ),
+        )
+
+
 HOOKS = DoctorHooks(
     checks=(
         HostCheck(findings, order=150, is_covered_by_health=True),
         HostCheck(check_stored_settings, order=160),
-    )
+    ),
+    switch_checks=(check_updates,),
 )

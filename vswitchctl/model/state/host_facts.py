@@ -59,6 +59,7 @@ class SwitchFacts:
     - `managers` contains the OVSDB manager targets that other programs have configured.
     - `ovn` is the value of external_ids:ovn-remote.
     - `connections` is the current and the maximum size of the userspace datapath's conntrack table.
+    - `replaced_file` is a program or library of the private Open vSwitch that an update has replaced.
     """
 
     remote: str
@@ -73,6 +74,7 @@ class SwitchFacts:
     bridges: tuple[BridgeFact, ...] = ()
     connections: tuple[int, int] | None = None
     mirrors: tuple[MirrorFact, ...] = ()
+    replaced_file: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,5 +87,12 @@ class ClusterView(View):
             "prevent the database server from restarting. Empty if the log is not damaged."
         ),
     )
+    replaced_file: str = Field(
+        "",
+        description=(
+            "The program or library that an update has replaced since this host's database server started. "
+            "Empty if the server runs the installed version."
+        ),
+    )
     schema_version: str = Field(description="The schema version of the running database.")
     cluster: str = Field("", description="The UUID of the database cluster.")

@@ -1,0 +1,39 @@
+"""Keep the cluster members compatible while they run different versions of ovsdb-server.
+
+When a server of version 3.2 or later converts the schema, it writes a Raft entry without the data. Versions
+3.1.0 and 3.1.1 abort on such an entry, at once and at every later start. See "Upgrading from version 3.1 and
+earlier to 3.2 and later" in ovsdb(7), and parse_txn in ovsdb/ovsdb-server.c.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final
+
+from vswitchctl.drivers.processes.database_file import find_program, parse_version
+from vswitchctl.drivers.processes.program_files import program_output
+
+CONVERT_WITH_DATA: Final = "--disable-file-no-data-conversion"
+
+
+def compatibility_options() -> tuple[str, ...]:
+    """Return the options that make the installed ovsdb-server write a log that every version can read."""
+    # The output of --help omits the option, but the server fails if it gets an unknown one.
+    is_known = program_output(find_program("ovsdb-server"), CONVERT_WITH_DATA, "--version") is not None
+    return (CONVERT_WITH_DATA,) if is_known else ()
+
+
+def lacks_compatibility_options(pid: int) -> bool:
+    """Check whether a running server was started without these options, as releases before 0.9.0 did."""
+    try:
+        arguments = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    return CONVERT_WITH_DATA not in arguments and bool(compatibility_options())
+
+
+def aborts_on_conversion_without_data() -> bool:
+    """Check whether the installed ovsdb-server is one of the versions that abort."""
+    version = re.search(r"\d+\.\d+\.\d+", program_output(find_program("ovsdb-server"), "--version") or "")
+    return version is not None and parse_version(version[0]) < (3, 1, 2)
