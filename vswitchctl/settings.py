@@ -218,6 +218,16 @@ class Settings(BaseModel):
             "daemons of other hosts. Default: 6641."
         ),
     )
+    election_timer: int = Field(
+        0,
+        ge=0,
+        le=60,
+        description=(
+            "Time in seconds after which the members of the database cluster replace a silent leader. Give "
+            "all members the same value. Default: 0, which raises the time from 1 to at most 10 seconds as "
+            "the database grows."
+        ),
+    )
     system_ovs_rundir: Path = Field(
         Path("/var/run/openvswitch"),
         description="Run directory of the system's Open vSwitch service. Default: /var/run/openvswitch.",
