@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.cluster.election_timer import adjust_election_timer
 from vswitchctl.cluster.faults import faults
 from vswitchctl.cluster.server_update import restart_if_updated
 from vswitchctl.cluster.status_text import RaftStatus, parse_status
@@ -46,7 +47,7 @@ CONNECT_TIMEOUT: Final = scaled(3.0)
 """The timeout, in seconds, for a TCP connection that tests whether a database server is reachable."""
 
 ELECTION_TIMEOUT: Final = 1.0
-"""The election timer of ovsdb-server lasts this many seconds (see ovsdb-tool(1))."""
+"""The election timer of a new cluster lasts this many seconds (see ovsdb-tool(1))."""
 
 JOINING: Final = "joining cluster"
 
@@ -235,6 +236,10 @@ class Cluster:
 
         Return the seconds after which the caller should try again, or None if nothing is waiting.
         """
+        if view.role == "leader" and (
+            wait := adjust_election_timer(self._server, view.election_timer_ms, self._settings.election_timer)
+        ):
+            return wait
         return restart_if_updated(self._settings, view)
 
     def raft_status(self) -> RaftStatus:

@@ -38,6 +38,7 @@ class RaftStatus(NamedTuple):
     leader: str
     entries: int
     members: tuple[MemberView, ...]
+    election_timer_ms: int
 
 
 def parse_status(text: str) -> RaftStatus:
@@ -57,12 +58,18 @@ def parse_status(text: str) -> RaftStatus:
             members=tuple(
                 sorted((_parse_member(server, fields, leader) for server in servers), key=_address_sort_key)
             ),
+            election_timer_ms=_election_timer_ms(fields),
         )
     except (KeyError, ValueError) as error:
         raise InternalError(
             "cannot parse the output of the ovsdb-server command cluster/status (missing or invalid "
             f"item: {error}): {text}"
         ) from error
+
+
+def _election_timer_ms(said: dict[str, str]) -> int:
+    """Return the timer that is in effect. A leader may print a text such as '1000 (changing to 2000)'."""
+    return int(said["Election timer"].partition(" ")[0])
 
 
 def _address_sort_key(member: MemberView) -> tuple[int, str]:
@@ -114,5 +121,5 @@ def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> b
     silence = _SILENCE.search(server["rest"])
     expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader
     if expects_messages and silence is not None:
-        return int(silence[1]) < MAX_SILENT_ELECTION_TIMERS * int(said["Election timer"])
+        return int(silence[1]) < MAX_SILENT_ELECTION_TIMERS * _election_timer_ms(said)
     return server["id"] in _CONNECTION.findall(said["Connections"])

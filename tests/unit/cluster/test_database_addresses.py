@@ -107,6 +107,13 @@ def test_a_leader_knows_how_far_members_are_behind() -> None:
     assert [member.behind for member in found.members] == [3, 0, 0]
 
 
+def test_a_timer_that_is_being_changed_has_its_old_value() -> None:
+    text = STATUS.format(status="cluster member", role="leader", leader="self", heard=" last msg 89 ms ago")
+    assert (
+        parse_status(text.replace("timer: 1000", "timer: 1000 (changing to 2000)")).election_timer_ms == 1000
+    )
+
+
 def test_another_form_is_noticed() -> None:
     with pytest.raises(
         InternalError, match="cannot parse the output of the ovsdb-server command cluster/status"

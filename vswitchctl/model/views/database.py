@@ -68,6 +68,9 @@ class ClusterView(View):
     )
     role: str = Field("", description="The Raft role of this database server: leader, follower or candidate.")
     term: int = Field(0, description="The current Raft term, which increases with each leader election.")
+    election_timer_ms: int = Field(
+        0, description="The time in milliseconds after which the members replace a silent leader."
+    )
     leader: str = Field(
         "", description="The address of the cluster leader. Empty if the cluster has no leader."
     )
