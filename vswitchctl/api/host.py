@@ -146,8 +146,11 @@ class Host:
             self.flows, loop, appctl, peers, store.read, self.protections.views, self.health.views
         )
 
-    def doctor(self) -> tuple[FindingView, ...]:
-        """Run the diagnostic checks of this host. A check that cannot run is reported as a problem."""
+    def doctor(self, *, reload_vms: bool = True) -> tuple[FindingView, ...]:
+        """Run the diagnostic checks of this host. A check that cannot run is reported as a problem.
+
+        Without `reload_vms`, the checks use the cached VMs. Reloading all VMs delays the events of libvirt.
+        """
         health = self.health.views()
         switch_stopped = is_switch_stopped(health)
         findings = (*health_findings(health), *self._doctor(switch_stopped))
@@ -156,7 +159,7 @@ class Host:
             return findings
         try:
             findings = (*findings, *protection_findings(self.protections.views()))
-            findings = (*findings, *self.vms.findings())
+            findings = (*findings, *self.vms.findings(reload_vms=reload_vms))
             detections = [detect() for detect in self.fault_detectors]
             return (
                 *findings,

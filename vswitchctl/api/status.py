@@ -43,14 +43,14 @@ class _Scope:
     """The part of the site that a status report covers, in addition to this host.
 
     - `peers` are the hosts to ask, and `named_hosts` are the hosts that must have connected to the database.
-    - If `peers_report_themselves`, the report omits the problems that the peers can see by themselves.
+    - A background check omits the problems that the peers report themselves, and reloads no VMs.
     """
 
     known: Mapping[str, StoredHost]
     intent: Intent
     peers: Set[str] = frozenset()
     named_hosts: Set[str] = frozenset()
-    peers_report_themselves: bool = False
+    is_background: bool = False
 
 
 def read_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
@@ -84,7 +84,7 @@ def find_watched_problems(
     if own_store is not host.store and own_store.connected and host.name == min(known, default=""):
         with suppress(Unreachable):
             named_hosts |= read_named_hosts(settings)
-    scope = _Scope(known, intent, neighbours(host.name, known), named_hosts, peers_report_themselves=True)
+    scope = _Scope(known, intent, neighbours(host.name, known), named_hosts, is_background=True)
     return _status(host, peers, scope).problems
 
 
@@ -106,7 +106,7 @@ def _topologies_on(host: str, intent: Intent) -> Intent:
 def _status(host: Host, peers: Peers, scope: _Scope) -> StatusView:
     intent = scope.intent
     # The cheapest health check is enough to learn whether a peer replies.
-    kinds = (("kind", "host"),) if scope.peers_report_themselves else ()
+    kinds = (("kind", "host"),) if scope.is_background else ()
     health_replies = peers.ask_all(
         PeerRequest(f"{PREFIX}/health", kinds, seconds=HEALTH_TIMEOUT), scope.peers
     )
@@ -125,7 +125,7 @@ def _status(host: Host, peers: Peers, scope: _Scope) -> StatusView:
         for name, stored in intent.items()
         if any((name, peer) not in reported for peer in (stored.hosts & scope.named_hosts) - {host.name})
     }
-    if scope.peers_report_themselves:
+    if scope.is_background:
         parts = [part for part in parts if part.host == host.name]
     view = site_status(health, intent, parts, findings, silent_topologies)
     return view.model_copy(update={"audited": audited_in_site(intent)})
@@ -138,7 +138,7 @@ def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> It
         except VswitchctlError as error:
             yield silent_host(host, error)
         else:
-            yield from () if scope.peers_report_themselves else views
+            yield from () if scope.is_background else views
 
 
 def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[FindingView]:
@@ -146,14 +146,12 @@ def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[
     known, peer_names = scope.known, hosts - {host.name}
     asked_at = time.time()
     doctor_replies, host_replies = (
-        _query_peers(
-            peers, set() if scope.peers_report_themselves else peer_names, "/doctor", DOCTOR_TIMEOUT
-        ),
+        _query_peers(peers, set() if scope.is_background else peer_names, "/doctor", DOCTOR_TIMEOUT),
         _query_peers(peers, peer_names, "/hosts"),
     )
     findings: list[FindingView] = []
     if host.name in hosts:
-        findings += located(host.doctor(), host.name)
+        findings += located(host.doctor(reload_vms=not scope.is_background), host.name)
     if peer_names:
         views = [*(own_views(host, known) if host.name in hosts else ()), *read_others(known, host_replies)]
         findings += host_checks.findings(views, asked_at, time.time())

@@ -116,7 +116,7 @@ class VmService:
         """
         self.libvirt().detach(domain, mac, config=config)
 
-    def findings(self) -> Iterator[FindingView]:
+    def findings(self, *, reload_vms: bool = True) -> Iterator[FindingView]:
         """Compare the VMs in the topologies with libvirt, and return problems for `vswitchctl doctor`.
 
         Raise RetryableError if the state of the host cannot be read at the moment.
@@ -139,7 +139,8 @@ class VmService:
         own_devices = {name for name, owner in netlink.devices.items() if owner is not None}
         vm_findings = findings(intent, self._loop.host, vms, read_learned_macs(own_devices))
         # Refresh the cached VMs, because libvirt sends no event when an autostart setting changes.
-        self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
+        if reload_vms:
+            self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host, domains = self._loop.host, self.libvirt().read()
         unprotected = autostart_findings(intent, domains, missing_hooks())
         return chain(vm_findings, member_findings(intent, host, domains), unprotected)

@@ -458,7 +458,7 @@ class MemoryService(DeclaredService):
             if isinstance(topology.nodes.get(end), Bridge)
         )
 
-    def doctor(self) -> tuple[FindingView, ...]:
+    def doctor(self, *, reload_vms: bool = True) -> tuple[FindingView, ...]:
         return self.findings
 
     def _migrate(self, domain: str, request: MigrationRequest) -> Generator[MigrationProgress]:
