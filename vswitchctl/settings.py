@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Literal, Self
+from typing import Any, Final, Literal, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
@@ -35,6 +36,30 @@ def answers(path: Path) -> bool:
         except OSError:
             return False
     return True
+
+
+HOST_NAME_FILE: Final = "intent.db.host"
+"""This name starts with the name of the database file, so that a purge deletes both files."""
+
+
+class SavedName(NamedTuple):
+    """The name under which the daemon last ran. If `is_kept` is true, it replaces the system's host name."""
+
+    name: str
+    is_kept: bool
+
+
+def read_saved_name(state_dir: Path) -> SavedName | None:
+    """Return the name that the daemon has saved, or None if there is none that this user can read."""
+    try:
+        return SavedName(**json.loads((state_dir / HOST_NAME_FILE).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return None
+
+
+def _host(data: dict[str, Any]) -> str:
+    saved = read_saved_name(Path(data["state_dir"]))
+    return saved.name if saved is not None and saved.is_kept else socket.gethostname()
 
 
 def _api_socket(data: dict[str, Any]) -> Path:
@@ -256,9 +281,12 @@ class Settings(BaseModel):
         ),
     )
     host: str = Field(
-        default_factory=socket.gethostname,
+        default_factory=_host,
         min_length=1,
-        description="Name of this host, as used in topology files. Default: the system's host name.",
+        description=(
+            "Name of this host, as used in topology files. Default: the system's host name. A host that has "
+            "a topology or belongs to a cluster keeps its name when the system's host name changes."
+        ),
     )
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = Field(
         "INFO",
@@ -304,6 +332,11 @@ class Settings(BaseModel):
         return remote
 
     @property
+    def has_fixed_name(self) -> bool:
+        """Return whether the user has set the name of this host."""
+        return "host" in self.model_fields_set
+
+    @property
     def api_addresses(self) -> tuple[str, ...]:
         """Return the TCP addresses on which the REST API listens."""
         return tuple(self.api_listen.split())
@@ -346,8 +379,12 @@ class Settings(BaseModel):
         return f"{UNIX}{self.private_ovs_rundir / 'db.sock'}"
 
     def environment(self) -> dict[str, str]:
-        """Return the environment variables that pass these settings to a child process."""
-        return {f"{PREFIX}{name.upper()}": str(getattr(self, name)) for name in type(self).model_fields}
+        """Return the environment variables that pass these settings to a child process.
+
+        The host's name is passed only if the user has set it, because the daemon may choose another default.
+        """
+        names = (name for name in type(self).model_fields if name != "host" or self.has_fixed_name)
+        return {f"{PREFIX}{name.upper()}": str(getattr(self, name)) for name in names}
 
     def renewed(self) -> Self:
         """Return a copy that keeps the explicitly set values and recomputes all defaults."""
@@ -370,6 +407,9 @@ class Settings(BaseModel):
             for name, field in type(self).model_fields.items()
             if data[name] != field.get_default(call_default_factory=True, validated_data=data)
         }
+        # A name that the user has set must not become a default merely because the daemon has saved it.
+        if given.get("host", socket.gethostname()) != socket.gethostname():
+            chosen["host"] = other.host
         return type(self)(**{**chosen, **{name: getattr(self, name) for name in self.model_fields_set}})
 
     def make_directories(self) -> None:

@@ -18,6 +18,7 @@ from vswitchctl.cluster import members
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
+from vswitchctl.intent.restore import Restore
 from vswitchctl.intent.schema_file import schema_path
 
 
@@ -227,16 +228,16 @@ def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tm
         there.delete("rich")
         there.write(lans("later"), {})
 
-        before = first.upkeep.restore(copy)
+        before, _ = Restore(first.settings, copy).run()
 
         assert there.wait_for("rich") == stored
         assert list(there.read()) == ["rich"]
         assert [one.number for one in there.history("rich")] == [1]
     third.embedded.up_intent()
-    third.upkeep.restore(before)
+    Restore(third.settings, before).run()
     assert names(third) == ["later"], "what was replaced is in a copy, too"
     with pytest.raises(UserError, match="is not a backup of the intent database"):
-        third.upkeep.restore(first.file)
+        Restore(third.settings, first.file)
 
 
 def test_a_running_cluster_gets_the_schema_of_this_version(three: list[Host], tmp_path: Path) -> None:

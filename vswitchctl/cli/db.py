@@ -26,6 +26,7 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from vswitchctl.cluster.backup import DatabaseMaintenance
     from vswitchctl.cluster.members import Cluster
+    from vswitchctl.intent.restore import Restored
     from vswitchctl.model.views.database import ClusterView, MemberView
     from vswitchctl.settings import Settings
 
@@ -260,24 +261,52 @@ def restore(
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Replace the contents of the database with a backup.
+    """Replace the topologies, the tokens and the history with those of a backup.
 
-    All hosts then change their networks to match the restored topologies. The command saves the previous
-    contents in a file. It asks for confirmation, unless you give --yes or --json.
+    All hosts then change their networks to match the restored topologies. The address of each joined VM is
+    reserved until the VM comes back, on any host. The command first says what it cannot bring back, and asks
+    for confirmation unless you give --yes or --json. It saves the previous contents in a file.
     """
+    from vswitchctl.daemon import launch
+    from vswitchctl.intent.restore import Restore
+
+    settings = launch.running_settings(_load_settings_as_root(ctx))
+    restoring = Restore(settings, file)
+    preview = restoring.preview()
+    for warning in () if json else preview.warnings:
+        warning_line(warning)
     if not yes and not json:
         ask_yes_or_no(
             f"Replace all topologies, tokens and history with the contents of the backup {file}?",
             err=False,
             abort=True,
         )
-    backup_file = _upkeep(ctx).restore(file)
-    _print_result(
-        json,
-        {"file": file, "before": backup_file},
+    backup_file, result = restoring.run()
+    reserved = [reservation._asdict() for reservation in result.reserved]
+    document = {"file": file, "before": backup_file, **result._asdict(), "reserved": reserved}
+    _print_result(json, document, _format_restored(file, result), backup_file)
+    if not json:
+        for warning in result.warnings:
+            if warning not in preview.warnings:
+                warning_line(warning)
+        note_line(
+            "a backup does not bring back the hosts' settings and certificates, the VMs' definitions and "
+            "disks, open connections or the history of migrations"
+        )
+    if result.host != settings.host:
+        launch.restart(settings, lambda _: None)
+
+
+def _format_restored(file: Path, result: Restored) -> str:
+    lines = [
         f"restored the database from the backup {file}",
-        backup_file,
-    )
+        f"topologies: {', '.join(result.topologies) or 'none'}",
+        f"tokens: {', '.join(result.tokens) or 'none'}",
+    ]
+    if result.reserved:
+        lines.append("these addresses are reserved until their VMs come back:")
+        lines += [f"  {one.description}: {' '.join(one.addresses)}" for one in result.reserved]
+    return "\n".join(lines)
 
 
 @group.command()

@@ -1,6 +1,7 @@
-"""Back up, restore, compact and upgrade the OVSDB database that stores the topologies.
+"""Back up, compact and upgrade the OVSDB database that stores the topologies.
 
 The database keeps running during these operations. It can be standalone or clustered.
+`intent/restore.py` restores a backup.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import json
 import shutil
 import tempfile
 import time
+from itertools import count
 from pathlib import Path
 
 from vswitchctl.drivers.processes.database_access import grant_roles
@@ -19,7 +21,6 @@ from vswitchctl.drivers.processes.database_copy import (
     read_file,
     read_rows,
     read_schema,
-    replace_rows,
     write_file,
 )
 from vswitchctl.drivers.processes.database_file import is_clustered, parse_version, run_tool
@@ -27,48 +28,37 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.settings import Settings
 
-CLUSTER_TABLE = "Cluster_Record"
-
 
 class DatabaseMaintenance:
-    """Backs up, restores, compacts and upgrades the topology database on this host."""
+    """Backs up, compacts and upgrades the topology database on this host."""
 
     def __init__(self, settings: Settings) -> None:
         self._state = settings.state_dir
         self._server = IntentServer(settings)
 
     @property
-    def _remote(self) -> str:
+    def remote(self) -> str:
         """Return the database server's address. Raises Unreachable if this host has no database."""
         self._server.check_exists()
         return self._server.remote
 
     def backup(self, path: Path) -> None:
         """Write the whole database into a standalone file. Raises UserError or Unreachable."""
-        schema = read_schema(self._remote, DATABASE)
+        schema = read_schema(self.remote, DATABASE)
         try:
-            write_file(path, schema, read_rows(self._remote, schema), "vswitchctl db backup")
+            write_file(path, schema, read_rows(self.remote, schema), "vswitchctl db backup")
         except OSError as error:
             raise UserError(
                 f"cannot write the backup file {path}: {error.strerror}", "choose another path for the backup"
             ) from error
 
-    def restore(self, path: Path) -> Path:
-        """Replace the content of the database with the backup at `path`.
-
-        The previous content is first saved in a new backup, whose path is returned. Raises UserError or
-        Unreachable.
-        """
-        schema = read_schema(self._remote, DATABASE)
-        rows = self._read_backup_rows(path, schema)
-        previous_content = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
-        self.backup(previous_content)
-        # Keep the current hosts and CAs, because an old backup would admit removed hosts again.
-        if CLUSTER_TABLE in rows:
-            rows[CLUSTER_TABLE] = read_rows(self._remote, schema)[CLUSTER_TABLE]
-        replace_rows(self._remote, schema, rows)
-        grant_roles(self._remote)  # Add the access control roles, which an old backup may lack.
-        return previous_content
+    def save_before_restore(self) -> Path:
+        """Write a backup into the state directory, and return its path. Raises UserError or Unreachable."""
+        name = f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
+        paths = (self._state / (f"{name}-{number}" if number > 1 else name) for number in count(1))
+        path = next(path for path in paths if not path.exists())
+        self.backup(path)
+        return path
 
     def compact(self) -> tuple[int, int]:
         """Remove the transaction history from the database file.
@@ -96,10 +86,10 @@ class DatabaseMaintenance:
                 ),
                 "install the newer version of vswitchctl on this host too",
             )
-        grant_roles(self._remote)
+        grant_roles(self.remote)
         return old_version, new_version
 
-    def _read_backup_rows(self, path: Path, schema: Schema) -> Rows:
+    def read_backup(self, path: Path, schema: Schema) -> Rows:
         """Read the rows of a backup file and convert them to `schema`.
 
         Raises UserError if the file is not a backup, or if its schema is newer than `schema`.

@@ -10,6 +10,7 @@ from functools import partial
 
 from vswitchctl.api.http.tls import TlsFiles, peer_address
 from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.daemon.host_name import NameKeeper, settle_name
 from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
 from vswitchctl.daemon.packet_in import create_dispatcher, without_acl_log
 from vswitchctl.daemon.process import after_imports
@@ -54,6 +55,8 @@ def run(settings: Settings, switch: Switch) -> None:
             files.context()  # Load the certificates now, so that errors are reported before anything starts.
     embedded = Embedded(settings)
     embedded.up_intent()
+    settings = settle_name(settings, is_standalone=embedded.intent_is_private)
+    switch.place.host = settings.host
     with ExitStack() as stack:
         restarts = _supervise_database(settings, embedded, stack)
         notifier, instruments, recorder = ChangeNotifier(), switch.instruments, switch.recorder
@@ -96,6 +99,8 @@ def run(settings: Settings, switch: Switch) -> None:
             status_reporters=create_status_reporters(),
         )
         restore_facts(loop, settings.state_dir)
+        if is_standalone:
+            loop.watch(NameKeeper(settings))
         loop.watch(recorder)
         loop.watch(instruments)
         # Record each restart of dnsmasq as an event.

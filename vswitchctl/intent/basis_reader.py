@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.freed_numbers import Freed, read_freed
+from vswitchctl.intent.member_notes import read_notes
 from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
@@ -16,6 +17,7 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
+from vswitchctl.topology.addresses.automatic import Taken
 
 
 class BasisReader:
@@ -32,6 +34,7 @@ class BasisReader:
         self._same_freed = Steady[tuple[Freed, ...]]()
         self._same_hosts = Steady[Mapping[str, StoredHost]]()
         self._members: Mapping[str, tuple[Member, ...]] = {}
+        self._reserved: Mapping[str, Taken] = {}
         self._members_version = (0, 0)
 
     def __call__(
@@ -49,6 +52,7 @@ class BasisReader:
         version = self._idl.member_changes, len(tables[MEMBER].rows)
         if version != self._members_version:
             self._members, self._members_version = read_members(tables), version
+            self._reserved = {name: notes.reserved_addresses() for name, notes in read_notes(tables).items()}
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
         unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}
         return Basis(
@@ -59,4 +63,5 @@ class BasisReader:
             self._same_hosts(hosts),
             self._host,
             stored is not None and (name, stored.generation) in unconfirmed,
+            self._reserved,
         )

@@ -5,7 +5,7 @@ The records are called notes, and are stored in table Member. There are five kin
 - A handover passes a VM to another host.
 - A dispute rejects another host's claim on a VM.
 - A veto rejects all claims on a host's VMs in advance, so that it holds while the host's daemon is stopped.
-- A reservation keeps the IP addresses of a released NIC for the NIC's MAC address.
+- A reservation keeps the IP addresses of a released or restored NIC for the NIC's MAC address.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
 UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
@@ -104,9 +104,9 @@ def veto_note(host: str, topology: str) -> Note:
     return Note(host, topology, VETO, VETO, "")
 
 
-def reservation_note(nic: Member) -> Note:
-    """Return the record that reserves the IP addresses of a released NIC for the NIC's MAC address."""
-    return Note(CLUSTER, nic.topology, RESERVATION, f"{RESERVATION} {nic.network} {nic.mac} {nic.ip}", "")
+def reservation_note(topology: str, network: str, mac: str, addresses: str) -> Note:
+    """Return the record that reserves the IP addresses of an absent NIC for the NIC's MAC address."""
+    return Note(CLUSTER, topology, RESERVATION, f"{RESERVATION} {network} {mac} {addresses}", "")
 
 
 class Reservation(NamedTuple):
@@ -146,6 +146,14 @@ class Notes:
             for note in self.all
             if note.kind == RESERVATION and note.host == CLUSTER
             for _, network, mac, *addresses in [note.subject.split()]
+        }
+
+    def reserved_addresses(self) -> dict[tuple[str, str], str]:
+        """Map each reserved (network, IP address) to the MAC address for which it is reserved."""
+        return {
+            (network, address.partition("/")[0]): mac
+            for (network, mac), reservation in self.reservations.items()
+            for address in reservation.addresses
         }
 
     def disputed_hosts(self, host: str, domain: str) -> Set[str]:

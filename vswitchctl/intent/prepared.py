@@ -14,6 +14,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.change_set import ChangeSet
 
 
@@ -36,6 +37,8 @@ class Basis:
     """The host that has received the request. It becomes the home of a new topology."""
     is_unconfirmed: bool = False
     """True if the stored generation awaits confirmation."""
+    reserved: Mapping[str, Taken] = field(default_factory=dict)
+    """The addresses that are reserved for VMs that may come back, by topology name."""
 
 
 def absent(name: str) -> Stored:

@@ -91,7 +91,7 @@ class ReleaseNicsCommand(IntentCommand):
             if earlier := reservations.get((nic.network, nic.mac)):
                 txn.add_op(earlier.note.deletion())
             if nic.ip:
-                txn.add_op(reservation_note(nic).insertion())
+                txn.add_op(reservation_note(nic.topology, nic.network, nic.mac, nic.ip).insertion())
 
 
 class PruneRecoveriesCommand(IntentCommand):

@@ -7,6 +7,7 @@ conflict with another client, the transaction calls `prepare` again.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -22,7 +23,7 @@ from vswitchctl.planning.change_findings import locate
 from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.planning.numbering import allocate_numbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
-from vswitchctl.planning.requests import ChangeRequest, Merged
+from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, Merged
 from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.change_set import ChangeSet, topology_change_set
 from vswitchctl.topology.checks.subject import Issue
@@ -54,7 +55,7 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
             limit_errors(merged.topology, merged.sources, partial(_versions, request, stored), LAYOUT_LIMITS)
         )
     merged = merged._replace(topology=_assign_addresses(merged, basis))
-    topology, home = merged.topology, stored.home or basis.receiver
+    topology, home = merged.topology, _choose_home(request, basis)
     change = topology_change_set(stored.topology, topology)
     if merged.node and change == ChangeSet():
         # An unchanged node stays at its line of the topology file.
@@ -86,6 +87,15 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
     )
 
 
+def _choose_home(request: ChangeRequest, basis: Basis) -> str:
+    """Return the host that runs a topology without a `hosts` key.
+
+    The only host of a site takes over a topology of a host that is gone, if the whole file is applied again.
+    """
+    is_taken_over = isinstance(request, DocumentRequest) and basis.hosts.keys() == {basis.receiver}
+    return basis.receiver if is_taken_over else basis.stored.home or basis.receiver
+
+
 def _confirmation_warning(basis: Basis) -> Iterator[Issue]:
     """Only the write knows whether it asks for a confirmation itself, so a plan can only warn."""
     if basis.is_unconfirmed:
@@ -102,13 +112,25 @@ def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
     topology, before = merged.topology, basis.stored.topology
     if not shares_layout(topology, before):
         try:
-            topology = with_chosen_addresses(topology, before, addresses(basis.members.get(before.name, ())))
+            topology = _with_free_addresses(topology, basis)
         except NoAddressLeft as error:
             # A single node is correct by itself, so a full range is a conflict rather than an error.
             if merged.node:
                 raise
             raise InvalidTopology((locate(no_address_issue(error), merged),)) from error
     return reuse_unchanged_objects(topology, before)
+
+
+def _with_free_addresses(topology: Topology, basis: Basis) -> Topology:
+    """Assign addresses that no joined NIC has. Use a reserved address only if no other address is free."""
+    before = basis.stored.topology
+    taken = addresses(basis.members.get(before.name, ()))
+    if reserved := basis.reserved.get(before.name):
+        kept = {(one.network, ip.partition("/")[0]) for one in before.endpoints().values() for ip in one.ip}
+        avoided = {address: mac for address, mac in reserved.items() if address not in kept}
+        with suppress(NoAddressLeft):
+            return with_chosen_addresses(topology, before, {**avoided, **taken})
+    return with_chosen_addresses(topology, before, taken)
 
 
 def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored: Stored) -> tuple[Issue, ...]:

@@ -10,12 +10,13 @@ import pytest
 from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import Unreachable
+from vswitchctl.intent.restore import Restore
 from vswitchctl.settings import Settings
 
 COMMANDS: dict[str, Callable[[Settings], object]] = {
     "status": lambda settings: Cluster(settings).status(),
     "backup": lambda settings: DatabaseMaintenance(settings).backup(settings.state_dir / "copy.db"),
-    "restore": lambda settings: DatabaseMaintenance(settings).restore(settings.state_dir / "copy.db"),
+    "restore": lambda settings: Restore(settings, settings.state_dir / "copy.db"),
     "compact": lambda settings: DatabaseMaintenance(settings).compact(),
     "upgrade": lambda settings: DatabaseMaintenance(settings).upgrade(),
 }

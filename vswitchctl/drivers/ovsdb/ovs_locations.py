@@ -46,13 +46,18 @@ class OvsLocator:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._found = "ovs_remote" in settings.model_fields_set
+        self.host = settings.host
+        """The name of this host in `settings`. Unlike the paths, it must not be looked up again."""
 
     @property
     def settings(self) -> Settings:
         if not self._found:
             self._settings = self._settings.renewed()
             self._found = answers(Path(self._settings.ovs_remote.removeprefix(UNIX)))
-        return self._settings
+        settings = self._settings
+        if settings.host != self.host:
+            self._settings = settings = settings.model_copy(update={"host": self.host})
+        return settings
 
     def remote(self) -> str:
         return self.settings.ovs_remote

@@ -44,8 +44,10 @@ def read_schema(remote: str, database: str) -> Schema:
     return schema
 
 
-def read_rows(remote: str, schema: Schema) -> Rows:
-    """Read all rows of a database in one transaction. Raises Unreachable."""
+def read_rows(remote: str, schema: Schema, tables: Sequence[str] = ()) -> Rows:
+    """Read the rows of `tables`, or of all tables, in one transaction. Raises Unreachable."""
+    if tables:
+        schema = {**schema, "tables": tables}
     return _index_rows(
         schema, send_request(remote, "transact", [schema["name"], *_select_all_tables(schema)])
     )
@@ -65,10 +67,10 @@ def read_file(path: Path, schema: Schema) -> Rows:
     )
 
 
-def replace_rows(remote: str, schema: Schema, rows: Rows) -> None:
-    """Replace all rows of a running database in one transaction. Raises Unreachable and UserError."""
+def replace_operations(rows: Rows) -> list[dict[str, Any]]:
+    """Return the operations that replace the contents of the tables in `rows`, and of no other table."""
     names = {uuid: f"row{uuid.replace('-', '_')}" for table in rows.values() for uuid in table}
-    deletes = [{"op": "delete", "table": table, "where": []} for table in schema["tables"]]
+    deletes = [{"op": "delete", "table": table, "where": []} for table in rows]
     inserts = [
         {
             "op": "insert",
@@ -79,7 +81,12 @@ def replace_rows(remote: str, schema: Schema, rows: Rows) -> None:
         for table, table_rows in rows.items()
         for uuid, row in table_rows.items()
     ]
-    transact(remote, schema["name"], [*deletes, *inserts])
+    return [*deletes, *inserts]
+
+
+def elements(value: Any) -> list[Any]:
+    """Return the elements of a set. A set of one element may be encoded as that element."""
+    return list(value[1]) if isinstance(value, list) and value[0] == "set" else [value]
 
 
 def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> list[Any]:

@@ -192,6 +192,8 @@ class Membership(Watcher):
             domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
         }
         self.store.report_members(nics, self._known.values(), running)
+        if not self.store.followed:  # In a cluster, the members delete the reservations that have been used.
+            self.store.prune_recoveries()
         self._record_member_events(intent, {domain for domain, _ in own_reports})
         self._reported, self._coming = (domains, intent), arrivals
         ends = (since + SETTLED for since in self._left.values() if since + SETTLED > started)

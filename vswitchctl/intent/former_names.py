@@ -1,0 +1,112 @@
+"""Hand the rows of a host's former names to its present name, after a rename or a restore on another machine.
+
+The functions work on plain rows, because they run on a backup, or before the daemon connects to the database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Set
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from vswitchctl.drivers.processes.database_copy import Rows, elements
+from vswitchctl.intent.assignments import delete_rows
+from vswitchctl.intent.reserved_nics import Nics
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import CLAIM, HOST, HOST_REPORT_TABLES, TOPOLOGY
+
+NAME_TABLES: Final = HOST, TOPOLOGY.name, CLAIM.name
+"""The tables that say on which hosts the topologies run."""
+
+
+def machine_names(rows: Rows) -> set[str]:
+    """Return the names under which a single machine has used a database, or no name if it has several hosts.
+
+    Only the hosts of a cluster register an address.
+    """
+    hosts = rows[HOST].values()
+    return {row["name"] for row in hosts} if len({row["address"] for row in hosts} - {""}) <= 1 else set()
+
+
+def hosts_of(topology: dict[str, Any]) -> set[str]:
+    """Return the hosts on which the topology in a row of table Topology runs."""
+    return set(elements(topology["on"]))
+
+
+def listed_names(rows: Rows) -> set[str]:
+    """Return the hosts that a topology lists under its `hosts` key. Only the user can change these."""
+    return {host for row in rows[TOPOLOGY.name].values() if elements(row["hosts"]) for host in hosts_of(row)}
+
+
+def choose_name(rows: Rows, others: Set[str], name: str) -> str:
+    """Return the name under which the topologies run: `name` if possible, or else one of `others`."""
+    in_use = {host for row in rows[TOPOLOGY.name].values() for host in hosts_of(row)}
+    for used in (listed_names(rows), in_use):
+        if name in used or not used.isdisjoint(others):
+            return name if name in used else min(used & others)
+    return name
+
+
+@dataclass
+class Adoption:
+    """The changed columns by (table, UUID), and the reasons why some topologies stay with a former name."""
+
+    changes: dict[tuple[str, str], dict[str, Any]] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+
+    def operations(self) -> Iterator[Operation]:
+        for (table, uuid), columns in self.changes.items():
+            yield {"op": "update", "table": table, "where": [["_uuid", "==", ["uuid", uuid]]], "row": columns}
+
+    def applied_to(self, rows: Rows) -> Rows:
+        changed = {**rows, **{table: dict(rows[table]) for table in NAME_TABLES}}
+        for (table, uuid), columns in self.changes.items():
+            changed[table][uuid] = rows[table][uuid] | columns
+        return changed
+
+
+def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
+    """Move the topologies without a `hosts` key from the former names to `name`."""
+    adoption, claims = Adoption(), rows[CLAIM.name]
+    taken = {row["device"]: row["topology"] for row in claims.values() if row["host"] == name}
+    for uuid, row in sorted(rows[TOPOLOGY.name].items(), key=lambda item: str(item[1]["name"])):
+        topology, home, hosts = row["name"], row["home"], hosts_of(row)
+        if elements(row["hosts"]):
+            if name not in hosts and (listed := sorted(hosts.intersection(former))):
+                adoption.problems.append(
+                    f"topology '{topology}' does not run on this host, because it lists the host "
+                    f"'{listed[0]}', and this host is called '{name}'. Replace the name in the topology file "
+                    f"and apply the file, or add 'host = {listed[0]}' to the settings of a standalone host"
+                )
+            if home in former:
+                adoption.changes[TOPOLOGY.name, uuid] = {"home": name}
+        elif home in former:
+            own = {
+                key: claims[key]["device"]
+                for _, key in elements(row["claims"])
+                if claims[key]["host"] == home
+            }
+            if rivals := sorted({taken[device] for device in own.values() if device in taken}):
+                adoption.problems.append(
+                    f"topology '{topology}' does not run, because it was applied when this host was called "
+                    f"'{home}', and topology '{rivals[0]}' now has some of its devices or conntrack zones. "
+                    f"Apply the file of '{topology}' again, or destroy that topology"
+                )
+                continue
+            taken |= dict.fromkeys(own.values(), topology)
+            adoption.changes[TOPOLOGY.name, uuid] = {"home": name, "on": name}
+            adoption.changes |= {(CLAIM.name, key): {"host": name} for key in own}
+    return adoption
+
+
+def retire_operations(rows: Rows, former: Collection[str]) -> Iterator[Operation]:
+    """Delete the reports of the former names, and reserve the addresses of their VMs."""
+    nics = Nics(rows)
+    for table, column in HOST_REPORT_TABLES.items():
+        yield from (delete_rows(table, **{column: host}) for host in sorted(former))
+    reserved = {one.key: one for one in nics.reserved}
+    for nic in nics.joined:
+        if nic.host in former:
+            if nic.key in reserved:
+                yield reserved[nic.key].note.deletion()
+            yield nic.note.insertion()

@@ -1,0 +1,122 @@
+"""Find the addresses of joined NICs in plain rows, and decide which of them a restore reserves."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from types import SimpleNamespace
+from typing import NamedTuple
+from uuid import UUID
+
+from vswitchctl.drivers.processes.database_copy import Rows, elements
+from vswitchctl.intent.member_claims import Claims, TakeoverClock
+from vswitchctl.intent.member_notes import NO_NOTES, Note, read_notes, reservation_note
+from vswitchctl.intent.own_rows import read_members
+from vswitchctl.intent.tables import MEMBER, TOPOLOGY
+
+NicKey = tuple[str, str, str]
+"""A topology, a network, and a MAC address or an IP address."""
+
+
+class AddressedNic(NamedTuple):
+    """A NIC with its addresses. The VM's name, its UUID and its host are empty if it is only reserved."""
+
+    topology: str
+    network: str
+    mac: str
+    addresses: tuple[str, ...]
+    vm: str = ""
+    uuid: str = ""
+    host: str = ""
+
+    @property
+    def key(self) -> NicKey:
+        return self.topology, self.network, self.mac
+
+    @property
+    def address_keys(self) -> set[NicKey]:
+        return {(self.topology, self.network, address.partition("/")[0]) for address in self.addresses}
+
+    @property
+    def note(self) -> Note:
+        """Return the record that reserves the addresses for the MAC address."""
+        return reservation_note(*self.key, " ".join(self.addresses))
+
+    @property
+    def description(self) -> str:
+        nic = f"NIC {self.mac} in network {self.topology}/{self.network}"
+        return f"{self.vm} ({nic})" if self.vm else nic
+
+
+class Nics:
+    """The NICs in a copy of the database that have addresses, without the claims that the daemons refuse."""
+
+    def __init__(self, rows: Rows) -> None:
+        replica = {UUID(uuid): SimpleNamespace(**row) for uuid, row in rows[MEMBER].items()}
+        tables = {MEMBER: SimpleNamespace(rows=replica)}
+        members, notes = read_members(tables), read_notes(tables)
+        hosts = {row["name"]: elements(row["on"]) for row in rows[TOPOLOGY.name].values()}
+        self.joined = without_conflicts(
+            AddressedNic(
+                name, nic.network, nic.mac, tuple(nic.ip.split()), nic.domain_name, nic.domain, nic.host
+            )
+            for name in sorted(members.keys() & hosts.keys())
+            for nic in Claims(members[name], notes.get(name, NO_NOTES), hosts[name], TakeoverClock()).rows
+            if nic.ip
+        )
+        self.reserved = [
+            AddressedNic(name, network, mac, tuple(reservation.addresses))
+            for name in sorted(notes.keys() & hosts.keys())
+            for (network, mac), reservation in sorted(notes[name].reservations.items())
+        ]
+
+
+def without_conflicts(nics: Iterable[AddressedNic]) -> list[AddressedNic]:
+    """Leave out each NIC whose MAC address or IP address an earlier NIC has."""
+    seen, kept = set[NicKey](), list[AddressedNic]()
+    for nic in nics:
+        if seen.isdisjoint(keys := {nic.key, *nic.address_keys}):
+            seen |= keys
+            kept.append(nic)
+    return kept
+
+
+class AddressPlan(NamedTuple):
+    """What a restore does about the addresses of joined NICs.
+
+    - `reserved` are all reservations after the restore.
+    - `renumbered` pairs each existing NIC that gets its former address back with its entry in the backup.
+    - `lost` pairs each NIC of the backup whose address is not restored with the NIC that has the address now.
+    """
+
+    reserved: Sequence[AddressedNic]
+    renumbered: Sequence[tuple[AddressedNic, AddressedNic]]
+    lost: Sequence[tuple[AddressedNic, AddressedNic]]
+
+
+def plan_addresses(backup: Nics, current: Nics, topologies: Collection[str]) -> AddressPlan:
+    """Give each NIC of the backup its addresses, unless a VM that the backup does not know has them now."""
+    existing = {nic.key: nic for nic in current.joined if nic.topology in topologies}
+    # A reservation in the backup may have been used already, so it does not renumber an existing NIC.
+    unused = (nic for nic in backup.reserved if nic.key not in existing)
+    wanted = {nic.key: nic for nic in without_conflicts((*backup.joined, *unused))}
+    lost = list[tuple[AddressedNic, AddressedNic]]()
+    staying = [nic for nic in existing.values() if nic.key not in wanted]
+    owners = {address: nic for nic in wanted.values() for address in nic.address_keys}
+    # An existing NIC that cannot get its former address keeps its present one, which may block the next NIC.
+    for holder in staying:
+        for loser in (owners[address] for address in sorted(holder.address_keys & owners.keys())):
+            if loser.key != holder.key and loser.key in wanted:
+                del wanted[loser.key]
+                lost.append((loser, holder))
+                staying += [existing[loser.key]] if loser.key in existing else []
+    renumbered = [
+        (existing[key], nic)
+        for key, nic in wanted.items()
+        if key in existing and existing[key].addresses != nic.addresses
+    ]
+    # All NICs of a renumbered VM join again, so each of them needs a reservation.
+    rejoining = {(nic.topology, nic.uuid) for nic, _ in renumbered}
+    settled = [nic for nic in existing.values() if (nic.topology, nic.uuid) not in rejoining]
+    earlier = (nic for nic in current.reserved if nic.topology in topologies)
+    candidates = *settled, *wanted.values(), *existing.values(), *earlier
+    return AddressPlan(sorted(without_conflicts(candidates)[len(settled) :]), renumbered, lost)

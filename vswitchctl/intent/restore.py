@@ -1,0 +1,246 @@
+"""Restore a backup into the running database of a standalone host or a cluster.
+
+A backup has two kinds of rows. What users have stored, such as topologies and tokens, replaces the contents
+of the database. What hosts have reported describes the hosts of that time, so today's reports stay instead.
+Of the old reports, only the addresses of the joined VMs and the places of migrated nodes are brought back.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.cluster.backup import DatabaseMaintenance
+from vswitchctl.drivers.processes.database_access import grant_roles
+from vswitchctl.drivers.processes.database_copy import (
+    DATABASE,
+    Rows,
+    elements,
+    read_rows,
+    read_schema,
+    replace_operations,
+    transact,
+)
+from vswitchctl.drivers.processes.embedded import Embedded
+from vswitchctl.errors import UserError
+from vswitchctl.intent import tables
+from vswitchctl.intent.assignments import delete_rows
+from vswitchctl.intent.former_names import (
+    choose_name,
+    hosts_of,
+    listed_names,
+    machine_names,
+    plan_adoption,
+)
+from vswitchctl.intent.member_notes import RESERVATION
+from vswitchctl.intent.reserved_nics import AddressedNic, Nics, plan_addresses
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import APPLIED, ARRIVAL, FAILED_TUNNEL, HOST, MEMBER, MOVE, WRITE_LOG
+from vswitchctl.model.state.migrated_vms import CLUSTER
+from vswitchctl.pki.text_keys import TextKeys
+from vswitchctl.settings import Settings
+
+TOPOLOGY: Final = tables.TOPOLOGY.name
+
+KEPT_TABLES: Final = frozenset(
+    (*tables.HOST_REPORT_TABLES, tables.MIGRATION_GRANT, tables.ROLES, tables.PERMISSIONS, WRITE_LOG)
+) | {tables.CLUSTER_RECORD}
+"""The tables that describe today's hosts. An old Cluster_Record, for example, would admit removed hosts."""
+
+MAX_ATTEMPTS: Final = 5
+"""The transaction is tried again if a VM joins or a user writes while it is being prepared."""
+
+
+class Restored(NamedTuple):
+    """The result of a restore. `host` is the name of this host afterwards."""
+
+    host: str
+    topologies: Sequence[str]
+    tokens: Sequence[str]
+    reserved: Sequence[AddressedNic]
+    warnings: Sequence[str]
+
+
+class Restore:
+    """The restore of one backup file. All methods may raise UserError and Unreachable."""
+
+    def __init__(self, settings: Settings, path: Path) -> None:
+        self._settings = settings
+        self._maintenance = DatabaseMaintenance(settings)
+        self._remote = self._maintenance.remote
+        self._schema = read_schema(self._remote, DATABASE)
+        if missing := (KEPT_TABLES | {tables.FREED_NUMBERS}) - self._schema["tables"].keys():
+            raise UserError(
+                f"the database is older than this release, and has no table {min(missing)}",
+                "upgrade the database first: vswitchctl db upgrade",
+            )
+        self._backup = self._maintenance.read_backup(path, self._schema)
+
+    def preview(self) -> Restored:
+        """Return what the restore would do now, without changing anything."""
+        return self._plan().result
+
+    def run(self) -> tuple[Path, Restored]:
+        """Restore the backup in one transaction. Return a backup of the previous contents, and the result.
+
+        If the host gets another name, its daemon must be restarted afterwards.
+        """
+        previous = self._maintenance.save_before_restore()
+        for attempt in range(1, MAX_ATTEMPTS + 1):
+            plan = self._plan()
+            try:
+                transact(self._remote, DATABASE, list(plan.operations()))
+                break
+            except UserError:
+                if attempt == MAX_ATTEMPTS:
+                    raise
+        grant_roles(self._remote)
+        return previous, plan.result
+
+    def _plan(self) -> _Plan:
+        current = read_rows(self._remote, self._schema, (TOPOLOGY, HOST, MEMBER, WRITE_LOG))
+        return _Plan(self._settings, self._backup, current)
+
+
+def _names(rows: Rows, table: str) -> set[str]:
+    return {row["name"] for row in rows[table].values()}
+
+
+class _Plan:
+    """The transaction that restores a backup into a database with the rows `current`, and its effects."""
+
+    def __init__(self, settings: Settings, backup: Rows, current: Rows) -> None:
+        self._settings, self._current, self._host = settings, current, settings.host
+        self._site = _names(current, HOST) | {settings.host}
+        former = machine_names(backup) - self._site
+        if Embedded(settings).intent_is_private and not settings.has_fixed_name:
+            self._host = choose_name(backup, former & listed_names(backup), settings.host)
+            self._site.add(self._host)
+        adoption = plan_adoption(backup, former - {self._host}, self._host)
+        self._backup = adoption.applied_to(backup)
+        self._topologies = _names(backup, TOPOLOGY)
+        self._nics = Nics(backup)
+        self._addresses = plan_addresses(self._nics, Nics(current), self._topologies)
+        self._moves = list(self._restored_moves())
+        warnings = (
+            *adoption.problems,
+            *self._host_warnings(former),
+            *self._address_warnings(),
+            *self._topology_warnings(),
+        )
+        tokens = sorted(_names(backup, tables.TOKENS))
+        self.result = Restored(
+            self._host, sorted(self._topologies), tokens, self._addresses.reserved, warnings
+        )
+
+    def operations(self) -> Iterator[Operation]:
+        yield from self._guards()
+        yield from replace_operations(
+            {name: rows for name, rows in self._backup.items() if name not in KEPT_TABLES}
+        )
+        yield delete_rows(APPLIED)  # A topology is in sync only when its hosts have reported again.
+        for name in sorted(_names(self._current, TOPOLOGY) ^ self._topologies):
+            yield from (delete_rows(table, topology=name) for table in (MEMBER, MOVE, ARRIVAL, FAILED_TUNNEL))
+        # The host of a renumbered VM writes the deleted rows again, with the reserved addresses.
+        for nic, _ in self._addresses.renumbered:
+            yield delete_rows(MEMBER, topology=nic.topology, domain=nic.uuid)
+            yield delete_rows(MEMBER, topology=nic.topology, network="", name=nic.uuid)
+        yield delete_rows(MEMBER, host=CLUSTER, network="", problem=RESERVATION)
+        yield from (nic.note.insertion() for nic in self._addresses.reserved)
+        yield from ({"op": "insert", "table": MOVE, "row": move} for move in self._moves)
+        if self._host != self._settings.host:  # The daemon finds this name when it starts.
+            yield {"op": "insert", "table": HOST, "row": {"name": self._host}}
+
+    def _guards(self) -> Iterator[Operation]:
+        """Fail if a NIC or a topology has changed since the plan, and stop the writes that are under way."""
+        columns = ["topology", "network", "mac", "ip"]
+        nics = [
+            {name: row[name] for name in columns} for row in self._current[MEMBER].values() if row["network"]
+        ]
+        yield {
+            "op": "wait", "table": MEMBER, "timeout": 0, "where": [["network", "!=", ""]],
+            "columns": columns, "until": "==", "rows": nics,
+        }  # fmt: skip
+        last = max((row["number"] for row in self._current[WRITE_LOG].values()), default=0)
+        yield {"op": "insert", "table": WRITE_LOG, "row": {"number": last + 1}}  # See `write_log.py`.
+
+    def _restored_moves(self) -> Iterator[dict[str, Any]]:
+        """Yield the last migration of each node that a file declares, unless its topology exists already.
+
+        A joined VM needs no migration, because it may come back on any host.
+        """
+        declared = {
+            (row["name"], self._backup[table][uuid]["name"])
+            for row in self._backup[TOPOLOGY].values()
+            if row["name"] not in _names(self._current, TOPOLOGY)
+            for column, table in (("vms", "VM"), ("namespaces", "Namespace"))
+            for _, uuid in elements(row[column])
+        }
+        moves = sorted(self._backup[MOVE].values(), key=lambda move: int(move["number"]))
+        last = {(move["topology"], move["node"]): move for move in moves}
+        yield from (last[node] | {"host": CLUSTER} for node in sorted(declared & last.keys()))
+
+    def _host_warnings(self, former: set[str]) -> Iterator[str]:
+        if self._host != self._settings.host:
+            yield (
+                f"this host takes the name '{self._host}', because the topologies of the backup list that "
+                "host. The daemon is restarted"
+            )
+        for row in sorted(self._backup[TOPOLOGY].values(), key=lambda row: str(row["name"])):
+            if missing := sorted(hosts_of(row) - self._site - former):
+                yield (
+                    f"topology '{row['name']}' needs hosts that are not part of this site yet: "
+                    f"{', '.join(missing)}. Their networks come back when they join the cluster under these "
+                    "names"
+                )
+        for move in self._moves:
+            yield (
+                f"node '{move['node']}' of topology '{move['topology']}' had migrated to host {move['to']}, "
+                "and has its network only on that host"
+            )
+
+    def _address_warnings(self) -> Iterator[str]:
+        for now, former in self._addresses.renumbered:
+            yield (
+                f"{now.description} gets its former address {' '.join(former.addresses)} instead of "
+                f"{' '.join(now.addresses)}. Restart the VM, or renew its DHCP lease"
+            )
+        for nic, holder in self._addresses.lost:
+            yield (
+                f"{nic.description} does not get its address {' '.join(nic.addresses)} back, because "
+                f"{holder.description} has it now. To free the address, undefine that VM before the restore"
+            )
+        absent = {nic.key for nic in self._addresses.reserved}
+        vms = {(nic.topology, nic.network, nic.vm, nic.uuid): nic.key for nic in self._nics.joined}
+        counts = Counter(vm[:3] for vm in vms)
+        for topology, network, name in sorted(
+            {vm[:3] for vm in vms if counts[vm[:3]] > 1 and vms[vm] in absent}
+        ):
+            yield (
+                f"several VMs in network {topology}/{network} had the name '{name}'. In ACLs and NAT rules, "
+                "the name will mean the VM that comes back first"
+            )
+
+    def _topology_warnings(self) -> Iterator[str]:
+        if removed := sorted(_names(self._current, TOPOLOGY) - self._topologies):
+            yield f"the restore destroys the topologies that the backup does not have: {', '.join(removed)}"
+        for row in self._backup[tables.CONFIRMATION].values():
+            yield (
+                f"generation {row['generation']} of topology '{row['topology']}' was not confirmed at the "
+                "time of the backup, so it is rolled back after its deadline. To keep it, apply it again"
+            )
+        if unreadable := sorted(self._unreadable_files()):
+            yield (
+                f"the comments and the layout of these topology files are lost: {', '.join(unreadable)}. "
+                "This host lacks the key of the stored text, but the topologies themselves are complete"
+            )
+
+    def _unreadable_files(self) -> Iterator[str]:
+        keys = TextKeys(self._settings.pki_dir, self._settings.state_dir)
+        for history in self._backup[tables.HISTORY].values():
+            for _, uuid in elements(history["generations"]):
+                row = self._backup[tables.GENERATION][uuid]
+                if row["number"] == history["latest"] and row["text"] and keys.decrypt(row["text"]) is None:
+                    yield history["topology"]
