@@ -41,6 +41,12 @@ def is_host_alive(peers: Peers, host: str) -> bool:
     return True
 
 
+def is_host_silent(peers: Peers, host: str) -> bool:
+    """Check whether a host should reply and does not. A host without `peer_listen` cannot be asked."""
+    known = peers.registered().get(host)
+    return known is None or (bool(known.address) and not is_host_alive(peers, host))
+
+
 def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:
     """Check whether a host's daemon is running by sending it a status request.
 

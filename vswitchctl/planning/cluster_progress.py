@@ -31,11 +31,13 @@ class _AffectedHosts:
     - `hosts` lists the remote hosts that must apply the topology.
     - `left` lists the hosts that must remove the topology.
     - `here` is true if the local host is affected.
+    - `silent` lists the hosts whose reports do not count, because the hosts do not reply.
     """
 
     hosts: frozenset[str]
     left: frozenset[str]
     here: bool
+    silent: frozenset[str] = frozenset()
 
 
 class ClusterOperations:
@@ -49,15 +51,28 @@ class ClusterOperations:
         self._lock = threading.Lock()
         self._spread: OrderedDict[str, _AffectedHosts] = OrderedDict()
 
-    def begin(self, kind: Literal["apply", "rollback"], stored: Stored, since: int) -> OperationView:
-        """Start tracking the progress of applying or rolling back a topology on all affected hosts."""
+    def begin(
+        self,
+        kind: Literal["apply", "rollback"],
+        stored: Stored,
+        since: int,
+        is_silent: Callable[[str], bool] = lambda host: False,
+    ) -> OperationView:
+        """Start tracking the progress of applying or rolling back a topology on all affected hosts.
+
+        `is_silent` tells whether a remote host fails to reply.
+        """
         name, here = stored.topology.name, stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
         reports = self._database.reports(name).items()
         # Ignore hosts that an earlier change removed from the topology, because they may never respond.
         dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
         removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
-        return self._follow(view, _AffectedHosts(stored.hosts - {self._host}, removed_hosts, here))
+        # If nothing has changed, all reports are old ones, and they outlive the hosts that wrote them.
+        reported = {host for host, report in reports if report.generation >= stored.generation}
+        is_abandoned = not here and stored.hosts <= reported and all(map(is_silent, stored.hosts))
+        silent = stored.hosts if is_abandoned else frozenset[str]()
+        return self._follow(view, _AffectedHosts(stored.hosts - {self._host}, removed_hosts, here, silent))
 
     def destroy(self, stored: Stored, since: int) -> OperationView:
         """Start tracking the removal of a topology from all of its hosts."""
@@ -121,7 +136,7 @@ class ClusterOperations:
 def _combine_progress(own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
     others = tuple(
         (_removal_progress if host in spread.left else _apply_progress)(
-            host, reports.get(host), own.generation
+            host, _silence(own.generation) if host in spread.silent else reports.get(host), own.generation
         )
         for host in sorted(spread.hosts | spread.left)
     )
@@ -144,6 +159,14 @@ _STATE_PRECEDENCE = OperationState.RUNNING, OperationState.FAILED
 
 Running overrides failed, and failed overrides done.
 """
+
+
+def _silence(generation: int) -> Report:
+    reason = (
+        "the host does not reply, so the topology may not be running. Start the host and its daemon, or move "
+        "the topology to another host"
+    )
+    return Report(generation, "failed", reason)
 
 
 def _apply_progress(host: str, report: Report | None, generation: int) -> HostProgress:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
-from vswitchctl.diagnostics.inventory.declared import DeclaredService
+from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.intent.text_rows import EncryptedText
@@ -30,7 +30,7 @@ class TopologyWriter:
     def __init__(
         self,
         store: Database,
-        inventory: DeclaredService,
+        inventory: ObservedService,
         planner: Planner,
         operations: ClusterOperations,
         journal: Journal,
@@ -80,7 +80,8 @@ class TopologyWriter:
         write = TopologyWrite(request.name, partial(self._planner.prepare, request), size, **options)
         since = self._operations.moment()
         stored = self._store.commit(write)
-        return self._operations.begin("rollback" if write.rolled_back_to else "apply", stored, since)
+        kind: Final = "rollback" if write.rolled_back_to else "apply"
+        return self._operations.begin(kind, stored, since, self._inventory.is_silent)
 
     def _record_event(self, kind: EventKind, topology: str, generation: int, message: str) -> None:
         self._journal.record(NewEvent(kind, message, topology, "", {"generation": generation}))

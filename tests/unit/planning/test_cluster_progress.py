@@ -108,6 +108,15 @@ def test_a_host_that_a_later_change_has_removed_is_not_awaited(
     assert everywhere.get(view.id).state is DONE
 
 
+@pytest.mark.parametrize(("silent", "state"), [({"hv2", "hv3"}, FAILED), ({"hv2"}, DONE)])
+def test_old_reports_count_only_if_a_host_of_the_topology_replies(
+    everywhere: ClusterOperations, said: Said, silent: set[str], state: OperationState
+) -> None:
+    said.say("hv2", 3)
+    said.say("hv3", 3)
+    assert everywhere.begin("apply", stored("hv2", "hv3"), 0, silent.__contains__).state is state
+
+
 def test_who_waits_is_woken_by_a_report(everywhere: ClusterOperations, said: Said) -> None:
     view = everywhere.begin("apply", stored("hv2"), 0)
     found: list[OperationView] = []

@@ -37,12 +37,12 @@ def test_an_apply_that_changes_nothing_awaits_no_confirmation() -> None:
     journal = Journal()
     operations = SimpleNamespace(
         moment=lambda: 0,
-        begin=lambda kind, stored, since: SimpleNamespace(
+        begin=lambda kind, stored, since, is_silent: SimpleNamespace(
             topology=stored.topology.name, generation=stored.generation
         ),
     )
     planner = SimpleNamespace(check=lambda request: None, prepare=lambda request, basis: None)
-    given: list[Any] = [Store(), None, planner, operations, journal]
+    given: list[Any] = [Store(), SimpleNamespace(is_silent=None), planner, operations, journal]
     writer = TopologyWriter(*given)
     document = TopologyDocument(topology=Topology.model_validate({"name": "trial"}))
     for _ in range(2):

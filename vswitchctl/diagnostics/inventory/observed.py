@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 
 import vswitchctl
-from vswitchctl.cluster.liveness import is_daemon_running
+from vswitchctl.cluster.liveness import is_daemon_running, is_host_silent
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
@@ -49,6 +49,10 @@ class ObservedService(DeclaredService):
         super().__init__(store, loop, peers, here)
         self._host = host
         self._problems = problems
+
+    def is_silent(self, host: str) -> bool:
+        """Check whether the daemon of a remote host fails to reply."""
+        return self._part_peers is not None and is_host_silent(self._part_peers, host)
 
     def hosts(self) -> tuple[HostView, ...]:
         """Return the status, the datapath type and the Open vSwitch version of this host."""
