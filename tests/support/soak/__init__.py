@@ -5,6 +5,7 @@
 - `operations` and `vms` do what an operator does. `generator` and `edits` make up the contents of the writes.
 - `faults` breaks a part of the lab for the rest of a round.
 - `scenarios` builds the situations that chance would seldom produce.
+- `site_scenarios` renames a host and restores a backup.
 
 `checks` then compares the lab with expectations that use no code of the daemon, except for its validator:
 

@@ -10,7 +10,13 @@ from functools import partial
 from pathlib import Path
 
 from tests.support.lab.labs import Lab
-from tests.support.soak import database_scenarios, faults, operations, vms  # noqa: F401  They register steps.
+from tests.support.soak import (  # noqa: F401  They register steps.
+    database_scenarios,
+    faults,
+    operations,
+    site_scenarios,
+    vms,
+)
 from tests.support.soak.checks import check_site
 from tests.support.soak.documents import MAIN, OUTSIDE, first_document, render
 from tests.support.soak.hosts import Reply

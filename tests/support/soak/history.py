@@ -63,6 +63,12 @@ class History:
                 self.acknowledged = max(self.acknowledged, write.generation)
         return reply
 
+    def rewind(self, generation: int) -> None:
+        """Forget the later generations. All writes must have been checked."""
+        assert not self.unchecked
+        self.documents = {number: one for number, one in self.documents.items() if number <= generation}
+        self.acknowledged = generation
+
     def check(self, host: Host) -> None:
         """Compare a host's history with the writes since the last check. All writes must have ended."""
         entries = host.get(f"/topologies/{self.topology}/history") or []

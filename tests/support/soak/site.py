@@ -103,6 +103,11 @@ class Site:
                 self._newest[topology] = number, from_api(stored["topology"])
         return self._newest[topology]
 
+    def rewind(self, topology: str, generation: int) -> None:
+        """Forget the generations after `generation`, because a backup has been restored."""
+        self.histories[topology].rewind(generation)
+        self._newest[topology] = generation, self.histories[topology].document
+
     def start(self, request: Callable[[], object]) -> Future:
         """Run a request in another thread. `heal` waits for it, and raises its error."""
         self._requests.append(self._threads.submit(request))
