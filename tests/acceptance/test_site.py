@@ -25,6 +25,7 @@ from tests.support.installed.hosts import Hosts
 from tests.support.installed.mirror_steps import mirror_to_a_sensor
 from tests.support.installed.power_cut import start_one_host_after_a_power_cut, start_the_other_hosts
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
+from tests.support.installed.restore_steps import restore_the_site_after_a_total_loss
 from tests.support.installed.sflow_steps import export_sflow_samples
 from tests.support.installed.site import (
     BLOCKED_TIMEOUT,
@@ -306,13 +307,14 @@ STEPS = (
     start_one_host_after_a_power_cut,
     start_the_other_hosts,
     replace_the_first_host,
+    restore_the_site_after_a_total_loss,
     run_the_doctor,
     purge_the_package,
     find_nothing_left,
 )
 
 
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(2400)
 @pytest.mark.parametrize("release", RELEASES, ids="debian{}".format)
 def test_a_site_from_installation_to_purge(hosts: Hosts, release: int) -> None:
     start = time.monotonic()

@@ -54,19 +54,25 @@ class Site:
         self.outside = self.rack.add_server("outside", VLANS["wan"], f"{SITE_ROUTER}/24", INTERNET_SERVER)
         """The network namespace of the site's router, which stands for everything outside the site."""
 
-        self.hypervisors = [hosts.boot(name, root, self.rack.plug_nics) for name in ("hv1", "hv2", "hv3")]
+        self.reinstall_all_hosts()
+        self.web1, self.web2 = Vm("web1", self.hv1), Vm("web2", self.hv1)
+        hosts.callback(self.web1.close)
+        hosts.callback(self.web2.close)
+        self.leases: dict[Vm, str] = {}
+        """The address that each VM received first."""
+
+    def reinstall_all_hosts(self) -> None:
+        """Boot three hypervisors with new disks. Earlier hypervisors must be powered off."""
+        names = "hv1", "hv2", "hv3"
+        self.hypervisors = [self._hosts.boot(name, self._root, self.rack.plug_nics) for name in names]
         self.hv1, self.hv2, self.hv3 = self.hypervisors
         self.addresses = {host: f"192.0.2.{number}" for number, host in enumerate(self.hypervisors, 1)}
         for host, address in self.addresses.items():
             configure_nic(host, MANAGEMENT_NIC, f"{address}/24")
             upload_image(host)
         configure_libvirt(self.addresses)
-
-        self.web1, self.web2 = Vm("web1", self.hv1), Vm("web2", self.hv1)
-        hosts.callback(self.web1.close)
-        hosts.callback(self.web2.close)
-        self.leases: dict[Vm, str] = {}
-        """The address that each VM received first."""
+        for host in self.hypervisors:
+            host.run("systemctl try-restart libvirtd")  # libvirt reads qemu.conf only when it starts.
 
     def reinstall_first_host(self) -> None:
         """Replace hv1, which must be powered off, with a host that has a new disk and the same address."""
