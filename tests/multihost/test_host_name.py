@@ -123,7 +123,7 @@ def test_a_backup_restores_a_single_host_with_another_name(tmp_path, hosts):
     backup = str(tmp_path / "backup.db")
     with machine(tmp_path, hosts) as host:
         addresses = host.define_vms(VMS)
-        host.cli("token", "create", "monitoring", "--role", "viewer")
+        host.cli("token", "create", "--name", "monitoring", "--role", "viewer")
         tokens = host.lab.api("hv1", "/tokens")
         host.cli("db", "backup", backup)
 

@@ -28,7 +28,7 @@ BACKUP = "/root/topologies.db"
 
 def restore_the_site_after_a_total_loss(site: Site) -> None:
     """Follow docs/how-to/back-up-the-database.md. The VMs come back in the other order, on other hosts."""
-    site.hv2.run("vswitchctl token create monitoring --role viewer")
+    site.hv2.run("vswitchctl token create --name monitoring --role viewer")
     tokens = site.hv2.run("vswitchctl token list --json")
     site.hv2.run(block("sh", "vswitchctl db backup"))
     backup = site.hv2.path(BACKUP).read_bytes()
