@@ -54,8 +54,8 @@ def _check_updates(facts: HostFacts) -> Iterator[FindingView]:
             found=f"the update of {file} has not taken effect in the server of the intent database",
             remedy=(
                 "wait two minutes: the daemon restarts the server if the new program runs and the other "
-                "members can keep the quorum. To restart the server in any case, run: sudo vswitchctl down "
-                "&& sudo vswitchctl up"
+                "members can keep the quorum. To restart the server in any case, together with a private "
+                "Open vSwitch if the host has one, run: sudo vswitchctl down && sudo vswitchctl up"
             ),
         )
     if file := facts.switch.replaced_file:
