@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -13,10 +16,13 @@ from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.packages import prepared_package
 from tests.support.installed.previous_release import VERSION, previous_package
-from tests.support.installed.rack import Rack
+from tests.support.installed.rack import MANAGEMENT_NIC, Rack
 from tests.support.installed.roots import PLAIN_HOST, prepared_root
+from tests.support.installed.sockets import accept, connect, listen
+from tests.support.waiting import until
+from vswitchctl import __version__
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(1800)
 
 DEFAULTS = "/usr/share/vswitchctl/defaults"
 SETTINGS = "/etc/vswitchctl/vswitchctl.conf"
@@ -25,6 +31,24 @@ NETWORK_HOOK, QEMU_HOOK = (f"/etc/libvirt/hooks/{kind}.d/vswitchctl" for kind in
 BOOT_SCRIPT, BOOT_UNIT = "/etc/vswitchctl/host-network", "/etc/systemd/system/vswitchctl-host-network.service"
 FILES = (SETTINGS, LOGROTATE, NETWORK_HOOK, QEMU_HOOK, BOOT_SCRIPT, BOOT_UNIT)
 NEW_LINE = "# A line of the next release.\n"
+
+TOPOLOGY = """
+name: shop
+hosts: [hv1, hv2, hv3]
+networks:
+  web: {subnets: [10.1.0.0/24], gateway: 10.1.0.1, dhcp: {resolvers: []}}
+routers:
+  edge: {networks: [web]}
+nodes:
+  rack: {kind: lan, hosts: all, interface: eno1, trunk: {web: 101}}
+  web1: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
+  web2: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: web, ip: 10.1.0.12/24, acls: web}}}
+  web3: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web, ip: 10.1.0.13/24}}}
+acls:
+  web:
+    - {direction: in, action: allow, protocol: tcp, ports: [7000]}
+    - {direction: in, action: reject, protocol: tcp}
+"""
 
 
 def boot(hosts: Hosts, name: str, rack: Rack | None = None) -> Host:
@@ -105,3 +129,107 @@ def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(hosts: H
     upgrade(host, package)
     assert [text.endswith(NEW_LINE) for text in read_files(host).values()] == [True] * len(FILES)
     assert host.run(f"apt purge -y vswitchctl >&2; {leftovers}") == ""
+
+
+def form_an_old_cluster(hosts: Hosts) -> list[Host]:
+    rack = Rack(boot(hosts, "rack"), (101,))
+
+    def prepare(number: int) -> Host:
+        host = boot(hosts, f"hv{number}", rack)
+        host.run(f"ip address add 192.0.2.{number}/24 dev {MANAGEMENT_NIC}; ip link set {MANAGEMENT_NIC} up")
+        return host
+
+    members = [prepare(number) for number in (1, 2, 3)]
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda host: upgrade(host, previous_package()), members))
+    members[0].run("vswitchctl cluster init --address 192.0.2.1")
+    for host in members[1:]:
+        host.run(
+            f"vswitchctl cluster join {members[0].run(f'vswitchctl cluster invite {host.name} --eligible')}"
+        )
+    members[0].run("vswitchctl cluster status --wait")
+    return members
+
+
+def allow_port(members: list[Host], writer: Host, port: int) -> None:
+    """Apply a file that lets web3 reach web2 at one more port, and check that with a new connection."""
+    client, server = members[2].path("/run/netns/web3"), members[1].path("/run/netns/web2")
+    with listen(server, "10.1.0.12", port):
+        with pytest.raises(ConnectionRefusedError):
+            connect(client, "10.1.0.12", port)
+        writer.write("/root/shop.yaml", TOPOLOGY.replace("[7000]", f"[7000, {port}]"))
+        writer.run("vswitchctl apply /root/shop.yaml --yes")
+        connect(client, "10.1.0.12", port).close()
+
+
+def replace_file(path: str) -> str:
+    """Return a command that replaces a file with a copy, in the way in which dpkg does."""
+    return f"cp -a {path} {path}.dpkg-new; mv {path}.dpkg-new {path}"
+
+
+def runs_deleted_files(host: Host) -> bool:
+    """Ask the kernel whether dnsmasq or a server of the intent database runs deleted code, or is missing."""
+    pidfiles = "/run/vswitchctl/intent.pid /run/vswitchctl/intent-gate.pid /run/vswitchctl-dhcp/*/pid"
+    maps = host.call(f"pids=$(cat {pidfiles}); for pid in $pids; do cat /proc/$pid/maps; done")
+    return maps.returncode != 0 or re.search(r"/usr/\S+ \(deleted\)", maps.stdout) is not None
+
+
+def check_security_updates(members: list[Host]) -> None:
+    """Update dnsmasq and a library of ovsdb-server on all members at the same time."""
+    hv1 = members[0]
+    client = "ip netns exec web1 busybox udhcpc -f -i eth0 -s /bin/true -T 1 -t 60 -p /run/udhcpc.pid"
+    hv1.run(f"{client} >/root/dhcp.log 2>&1 &")
+
+    def count_leases() -> int:
+        return hv1.path("/root/dhcp.log").read_text().count("lease of 10.1.0.11 obtained")
+
+    until(count_leases, "web1 has a lease")
+
+    # A dnsmasq that cannot run must not replace the one that serves the network.
+    hv1.run("cp -a /usr/sbin/dnsmasq /root; cp --remove-destination /bin/false /usr/sbin/dnsmasq")
+    assert runs_deleted_files(hv1)
+    for host in members:
+        host.run(replace_file("$(realpath /usr/lib/*/libssl.so.3)"))
+    for host in members[1:]:
+        host.run(replace_file("/usr/sbin/dnsmasq"))
+    until(lambda: not any(map(runs_deleted_files, members[1:])), "hv2 and hv3 run the new files", 240)
+    assert "update of /usr/sbin/dnsmasq has not taken effect" in hv1.call("vswitchctl doctor --json").stdout
+    assert "10.1.0.12" in hv1.run("ip netns exec web1 busybox nslookup -type=a web2.web.internal 10.1.0.1")
+
+    hv1.run("mv /root/dnsmasq /usr/sbin")
+    until(lambda: not runs_deleted_files(hv1), "hv1 runs the new files")
+    assert "has not taken effect" not in hv1.call("vswitchctl doctor --json").stdout
+    starts = sorted(host.path("/run/vswitchctl/intent.pid").stat().st_mtime for host in members)
+    assert all(later - earlier > 2 for earlier, later in pairwise(starts)), "the members took turns"
+
+    hv1.run("kill -USR1 $(cat /run/udhcpc.pid)")  # The signal makes udhcpc renew its lease.
+    until(lambda: count_leases() == 2, "the new dnsmasq has renewed the lease")
+    assert hv1.path("/root/dhcp.log").read_text().count("select for") == 1
+
+
+def test_a_cluster_is_upgraded_and_updated_host_by_host_under_traffic(hosts: Hosts) -> None:
+    members = hv1, hv2, hv3 = form_an_old_cluster(hosts)
+    hv1.write("/root/shop.yaml", TOPOLOGY)
+    hv1.run("vswitchctl apply /root/shop.yaml --yes")
+    with (
+        listen(hv2.path("/run/netns/web2"), "10.1.0.12", 7000) as listener,
+        connect(hv1.path("/run/netns/web1"), "10.1.0.12", 7000) as client,
+        accept(listener) as server,
+    ):
+
+        def assert_connection_is_alive() -> None:
+            for sender, receiver in ((server, client), (client, server)):
+                sender.sendall(b"x")
+                assert receiver.recv(1) == b"x"
+
+        for number, host in enumerate(members, 1):
+            settings = host.path(SETTINGS).read_text()
+            assert f"peer_listen = 192.0.2.{number}" in settings
+            upgrade(host, prepared_package(native_release()))
+            assert host.path(SETTINGS).read_text() == settings
+            assert_connection_is_alive()
+            allow_port(members, hv3, 8000 + number)  # hv3 has the previous release until the last round.
+        assert hv1.run("vswitchctl show hosts").count(__version__) == 3
+        check_security_updates(members)
+        assert_connection_is_alive()
+        allow_port(members, hv1, 9000)
