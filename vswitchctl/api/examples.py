@@ -6,6 +6,7 @@ The examples are built from the API's models, so they always match their schemas
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from ipaddress import ip_address
 from typing import Any, Final
 
 from pydantic import BaseModel
@@ -35,6 +36,7 @@ from vswitchctl.model.views.inventory import (
     TopologyView,
 )
 from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
+from vswitchctl.model.views.membership import Announcement, ConnectivityView
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.plan import (
@@ -362,6 +364,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         ),
         differences=(), isolation=(), proof=verify.ProofView(asked=1, of=1, traces=2),
     ),
+    ConnectivityView(connected=True, closed_ports={"hv2": (), "hv3": (6641, 6645)}, time=1767225600.0),
+    Announcement(address=ip_address("198.51.100.1")),
     NewToken(role=Role.VIEWER, name="grafana"),
     TokenView(**TOKEN),
     CallerView(name="token grafana", role=Role.VIEWER),

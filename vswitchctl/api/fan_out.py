@@ -19,6 +19,7 @@ from pydantic import ValidationError
 
 from vswitchctl.api.dependencies import caller_of
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
@@ -57,6 +58,10 @@ class Peers(Protocol):
     def host(self) -> str:
         """Return the name of the local host."""
 
+    @property
+    def members(self) -> KnownMembers | None:
+        """Return what this host has saved about the members of its cluster."""
+
     def known(self) -> Mapping[str, StoredHost]:
         """Return all hosts by name, including the local host.
 
@@ -92,6 +97,7 @@ class Alone:
     """A stub cluster client for a standalone daemon, which has no other hosts to query."""
 
     host = ""
+    members = None
 
     def known(self) -> Mapping[str, StoredHost]:
         return {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -62,15 +63,19 @@ def init(
     The host keeps its topologies, and its daemon is restarted. If you have set up a cluster with the 'pki'
     and 'db' commands, run this command on the host that has the CA keys. All members then receive the keys.
     """
+    from vswitchctl.cluster.ports import describe_ports, member_sockets
     from vswitchctl.daemon import launch
+    from vswitchctl.membership.database_role import DatabaseRole
     from vswitchctl.membership.setup import create_cluster
 
     settings = create_cluster(_load_settings(ctx), address)
     launch.restart(settings, lambda _: None)
+    ports = [port for _, port in member_sockets(DatabaseRole(settings).location(), from_member=True)]
     if json:
-        print_json({"host": settings.host, "address": settings.peer_listen})
+        print_json({"host": settings.host, "address": settings.peer_listen, "ports": ports})
     else:
         print_text(f"Initialized the cluster on host {settings.host} ({settings.peer_listen}).")
+        print_text(f"Allow the TCP {describe_ports(ports)} between the hosts, in the firewall of each host.")
         print_text("To add a host, run: vswitchctl cluster invite NAME --eligible")
 
 
@@ -173,6 +178,87 @@ def join(
         print_text(f"Host {settings.host} ({settings.peer_listen}) has joined the cluster.")
 
 
+@group.command("set-address")
+def set_address(
+    ctx: typer.Context,
+    address: Annotated[
+        str, typer.Argument(metavar="ADDRESS", help="The new IP address, which this host must already have.")
+    ],
+    members: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--member",
+            metavar="NAME=ADDRESS",
+            help=(
+                "The new address of a member. If a majority of the members have new addresses, name each of "
+                "these members."
+            ),
+        ),
+    ] = None,
+    timeout: TimeoutOption = SETTLE_TIMEOUT,
+    json: JsonOption = False,
+) -> None:
+    """Give this host a new address in its cluster.
+
+    The old address need not work any more. The cluster keeps its CAs and its data, and the daemon of this
+    host is restarted. If the whole site has new addresses, run the command on every host, members first.
+    """
+    from vswitchctl.daemon import launch
+    from vswitchctl.membership.address_change import AddressChange
+
+    settings = previous = _load_settings(ctx)
+    change = AddressChange(previous, address, _parse_members(members or []))
+    with ExitStack() as stack:
+
+        def stop_daemon() -> None:
+            launch.stop_daemon(previous)
+            stack.callback(lambda: launch.up(settings, lambda _: None))
+
+        is_complete = change.run(stop_daemon)
+        settings = change.settings
+    if is_complete:
+        _wait_until_ready(settings, timeout)
+    if json:
+        print_json({"host": settings.host, "address": settings.peer_listen, "complete": is_complete})
+        return
+    print_text(f"Host {settings.host} now has the address {settings.peer_listen}.")
+    if not is_complete:
+        note_line(
+            "the cluster accepts changes again when a majority of the members have run this command. Run it "
+            "on every host, and then run: vswitchctl cluster status --wait"
+        )
+
+
+def _parse_members(texts: list[str]) -> dict[str, str]:
+    members: dict[str, str] = {}
+    for text in texts:
+        name, separator, address = text.partition("=")
+        if not separator or name in members:
+            raise UserError(
+                f"cannot use the option --member {text}",
+                "name each member once, as in --member hv2=192.0.2.2",
+            )
+        members[name] = address
+    return members
+
+
+def _wait_until_ready(settings: Settings, timeout: float) -> None:
+    """Wait until this host works at its new address. Raises Unreachable."""
+    from vswitchctl.membership.database_role import configured_location
+    from vswitchctl.membership.status import wait_for
+
+    expected = settings.host, str(configured_location(settings).ip), "ready"
+
+    def is_ready(view: MembershipView) -> bool:
+        return any((host.name, host.address, host.state) == expected for host in view.hosts)
+
+    if not is_ready(view := wait_for(settings, is_ready, timeout)):
+        raise Unreachable(
+            f"this host has its new address, but is not ready: {'; '.join(view.problems)}",
+            "to follow the progress, run: vswitchctl cluster status --wait",
+        )
+
+
 @group.command()
 def status(
     ctx: typer.Context,
@@ -182,7 +268,8 @@ def status(
 ) -> None:
     """Show the hosts of the cluster, their roles and the open invitations.
 
-    The exit code is 1 if a host is not ready, or if the cluster is changing its members or its CAs.
+    A host is ready if the other hosts reach its ports, and if its daemon is connected to the database. The
+    exit code is 1 if a host is not ready, or if the cluster is changing its members or its CAs.
     """
     from vswitchctl.membership.status import wait_for
 

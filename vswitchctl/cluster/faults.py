@@ -6,7 +6,7 @@ doctor` and `vswitchctl db status` print these faults.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final, Literal, NamedTuple
 
 from vswitchctl.model.views.database import FAILED, ClusterView
@@ -71,19 +71,29 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
         )
 
 
-def faults(cluster: ClusterView) -> Iterator[Fault]:
+def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fault]:
     """Yield all faults of the database cluster.
 
     A cluster of exactly two servers gets a warning, because it loses its quorum if either server fails.
+    `listening` lists the unreachable members whose port accepts connections from this host.
     """
     yield from find_local_faults(cluster)
     if not cluster.writable:
         if cluster.state != FAILED:
             yield _unwritable_fault(cluster)
         return
-    missing = [member.address for member in cluster.members if not member.reachable]
-    if missing:
-        spare = (len(cluster.members) - 1) // 2 - len(missing)
+    unreachable = [member.address for member in cluster.members if not member.reachable]
+    if silent := [address for address in unreachable if address in listening]:
+        yield Fault(
+            "warning",
+            f"this member receives no messages from {', '.join(silent)}, although it can connect there",
+            (
+                f"check that the firewall of this host accepts connections to {_local_address(cluster)}. To "
+                "see the closed ports and the state of each member, run: vswitchctl cluster status"
+            ),
+        )
+    if missing := [address for address in unreachable if address not in listening]:
+        spare = (len(cluster.members) - 1) // 2 - len(unreachable)
         tolerance = (
             f"If more than {spare} of the remaining members fail, the database cluster stops accepting writes"
             if spare
@@ -101,12 +111,13 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
                 )
             ),
             (
-                "on the unreachable host, run 'vswitchctl db status' to find the cause. Then run 'sudo "
-                "vswitchctl up' to start the database server. If the host is permanently lost, run: "
+                "run 'vswitchctl cluster status' to see whether a port of this host or of the other host is "
+                "closed. To start a stopped database server, run 'sudo vswitchctl up' on its host. If the "
+                "host is permanently lost, run: "
                 f"vswitchctl db leave --member {missing[0]}"
             ),
         )
-    elif len(cluster.members) == 2:
+    if len(cluster.members) == 2 and not unreachable:
         yield Fault(
             "warning",
             "the cluster has only two members, so the database refuses writes if either member fails",
@@ -154,7 +165,8 @@ def _unwritable_fault(cluster: ClusterView) -> Fault:
         ),
         (
             "start the unreachable members with 'sudo vswitchctl up' on their hosts, or repair the "
-            "network. If those members are permanently lost, run 'vswitchctl db init --recover "
+            "network. If the members have new addresses, use 'vswitchctl cluster set-address'. If they are "
+            "permanently lost, run 'vswitchctl db init --recover "
             f"{_local_address(cluster)}'. Do not use --recover if the members "
             "can return, because you would get two "
             "separate clusters"

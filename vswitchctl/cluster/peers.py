@@ -22,6 +22,7 @@ from urllib.parse import parse_qs, urlsplit
 import httpx
 
 from vswitchctl.cluster.api_errors import MAX_REPLY_BYTES, Reply, error_from_response, find_cause
+from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.state.hosts import TENANT_HEADER, PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import ORIGIN_HEADER
@@ -135,6 +136,7 @@ class Peers:
         self._hosts = hosts
         self._addressed = addressed or hosts
         self._pki = pki
+        self.members = KnownMembers(pki.cluster)
         self._http = FileBackedCache(self._client, (pki.certificate, pki.key, pki.ca))
         self._threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers")
         self._viewer_threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers for viewers")

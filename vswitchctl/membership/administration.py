@@ -6,12 +6,13 @@ import secrets
 from typing import Literal
 
 from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.ports import is_absent
+from vswitchctl.cluster.records import Invitation, Roster
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.membership import decisions
 from vswitchctl.membership.credentials import Credentials
-from vswitchctl.membership.database_role import DatabaseRole
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.join_token import JoinToken, digest
-from vswitchctl.membership.records import Invitation, Roster
 from vswitchctl.membership.setup import check_host_name
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
@@ -30,7 +31,7 @@ class Administration:
                 if remote.startswith("ssl:")
                 else "run the command on a member, or create a cluster: vswitchctl cluster init",
             )
-        self._host = settings.host
+        self._host, self._settings = settings.host, settings
         self._store = RosterStore(settings)
         self._credentials = Credentials(settings.pki_dir)
         self._database = Cluster(settings)
@@ -54,12 +55,24 @@ class Administration:
                     "cannot invite a host while the cluster replaces a CA",
                     "to wait for the end of the replacement, run: vswitchctl cluster status --wait",
                 )
+            self._check_own_address(roster)
             return roster.with_invitation(name, invitation)
 
         cluster = self._store.update(add_invitation).cluster
         members = sorted(cluster.members, key=lambda member: member != self._host)
         services = tuple(cluster.members[member].location.service for member in members)
         return JoinToken(name, secret, pem.fingerprint(cluster.trust["members"].signer), services)
+
+    def _check_own_address(self, roster: Roster) -> None:
+        """Refuse a token that would lead the new host to an address at which this member does not listen."""
+        if (member := roster.cluster.members.get(self._host)) is None:
+            return
+        ip = member.location.ip
+        if is_absent(str(ip)) or ip != configured_location(self._settings).ip:
+            raise Conflict(
+                f"cannot invite a host, because the cluster lists this member at its former address {ip}",
+                "to change the address, run: vswitchctl cluster set-address ADDRESS",
+            )
 
     def find(self, name: str) -> Literal["host", "invited", "removed"]:
         """Return whether `name` is a current, an invited or a removed host. Raises NotFound."""
@@ -86,7 +99,11 @@ class Administration:
     def check_removal(self, name: str) -> None:
         """Refuse a removal that would disconnect other hosts or leave the database without a quorum."""
         if name == self._host:
-            raise UserError("a member cannot remove itself", "run the command on another member")
+            raise UserError(
+                "a member cannot remove itself",
+                "run the command on another member. To change only the address of this host, run: "
+                "vswitchctl cluster set-address ADDRESS",
+            )
         roster = self._store.read()
         if unregistered := sorted(self._unregistered_hosts(roster) - {name}):
             raise Conflict(

@@ -8,28 +8,42 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from vswitchctl.cluster.known_members import Hints
+from vswitchctl.cluster.records import ClusterRecord, Contact, Location
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.membership import decisions
 from vswitchctl.membership.client import request_grant
 from vswitchctl.membership.credentials import Credentials, read_if_present, write_if_changed
-from vswitchctl.membership.database_role import DatabaseRole
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.messages import Grant, Request
-from vswitchctl.membership.records import ClusterRecord, Contact
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.settings import Settings
 
 LOG = logging.getLogger(__name__)
 
 
+def possible_contacts(cluster: ClusterRecord, hints: Hints) -> list[tuple[str, Contact]]:
+    """Return the members at their hinted addresses, and then at their recorded addresses in random order."""
+    members = random.sample(list(cluster.members.items()), len(cluster.members))
+    hinted = [
+        (name, member.changed(location=member.location.moved_to(hints[name])))
+        for name, member in members
+        if hints.get(name, member.location.ip) != member.location.ip
+    ]
+    return [*hinted, *members]
+
+
 class Agent:
     """Requests this host's credentials from a member, and installs them."""
 
     def __init__(self, settings: Settings, is_stopping: Callable[[], bool]) -> None:
-        self._host = settings.host
+        self._host, self._settings = settings.host, settings
         self._is_stopping = is_stopping
         self._credentials = Credentials(settings.pki_dir)
         self._role = DatabaseRole(settings)
         self._store = RosterStore(settings)
-        self._failed_members: set[str] = set()
+        self._failed_services: set[tuple[str, int]] = set()
+        self._recorded_location: Location | None = None
 
     def sync(self, cluster: ClusterRecord, *, may_register: bool) -> bool:
         """Contact a member of `cluster` once, and return whether the members know this host's new state.
@@ -37,7 +51,8 @@ class Agent:
         With `may_register`, a host that was set up manually registers its identity first. Raises
         VswitchctlError and OSError.
         """
-        credentials, request = self._credentials, self._build_request()
+        cluster = self._store_own_location(cluster)
+        credentials, request = self._credentials, self.build_request()
         identity = credentials.identity_file, credentials.identity_key_file
         if may_register and not credentials.identity_file.exists():
             self._register(cluster, request)
@@ -54,10 +69,41 @@ class Agent:
             credentials.delete_member_secrets()
             write_if_changed(credentials.removal_mark, "This host was removed from its cluster.\n")
             return True
-        self._install(grant)
-        return grant.is_current and self._follow_role(grant.cluster) and request == self._build_request()
+        self.install(grant)
+        self._recorded_location = grant.location
+        return grant.is_current and self._follow_role(grant.cluster) and request == self.build_request()
 
-    def _build_request(self) -> Request:
+    def _store_own_location(self, cluster: ClusterRecord) -> ClusterRecord:
+        """Store the location of this member if its database server has moved, and return the new record."""
+        if self._host not in cluster.members or not self._role.is_member:
+            return cluster
+        recorded, actual = cluster.members[self._host].location, self._role.location()
+        has_moved = actual.raft != recorded.raft or (actual.ip != recorded.ip and actual.database_ip is None)
+        if not has_moved or not self._store.has_quorum():
+            return cluster
+        roster = self._store.update(
+            lambda roster: (
+                decisions.move_host(roster, self._host, actual) if self._host in roster.contacts else roster
+            )
+        )
+        LOG.info("the cluster now lists this member at the address %s", actual.ip)
+        return roster.cluster
+
+    def describe_wrong_address(self) -> str:
+        """Return a problem if only the setting `peer_listen` has received a new address, and otherwise ''."""
+        saved, configured = self._credentials.saved_record(), configured_location(self._settings).ip
+        member = saved.members.get(self._host) if saved else None
+        recorded = member.location if member else self._recorded_location
+        if recorded is None or recorded.ip == configured:
+            return ""
+        if self._role.is_member and self._role.location().database_ip is None:
+            return ""  # The database server has moved too, and waits for a quorum.
+        return (
+            f"the cluster lists this host at {recorded.ip}, but the setting peer_listen has {configured}; to "
+            f"change the address, run on this host: vswitchctl cluster set-address {configured}"
+        )
+
+    def build_request(self) -> Request:
         saved = self._credentials.saved_record()
         return Request(
             action="sync",
@@ -89,14 +135,16 @@ class Agent:
 
     def _ask_members(self, cluster: ClusterRecord, request: Request, certificate: Path, key: Path) -> Grant:
         """Return the grant of the first member that has a quorum, or else the newest grant."""
-        names = random.sample(list(cluster.members), len(cluster.members))
+        contacts = possible_contacts(cluster, self._credentials.known_members.hints())
         grants, failures = [], []
-        for name in sorted(names, key=lambda name: name in self._failed_members):
+        for name, member in sorted(
+            contacts, key=lambda pair: pair[1].location.service in self._failed_services
+        ):
             if self._is_stopping():
                 break
-            self._failed_members.add(name)
+            self._failed_services.add(member.location.service)
             try:
-                grant = request_grant(cluster.members[name], request, certificate, key)
+                grant = request_grant(member, request, certificate, key)
                 self._credentials.check_grant(grant)
             except (UserError, Unreachable) as error:
                 failures.append(error.message)
@@ -104,7 +152,7 @@ class Agent:
             if grant.cluster.revision < cluster.revision:
                 failures.append(f"the database of member '{name}' is outdated")
             elif grant.is_current:
-                self._failed_members.remove(name)
+                self._failed_services.remove(member.location.service)
                 return grant
             else:
                 grants.append(grant)
@@ -112,7 +160,7 @@ class Agent:
             raise Unreachable("; ".join(sorted(set(failures))), "run 'vswitchctl cluster status' on a member")
         return max(grants, key=lambda grant: grant.cluster.revision)
 
-    def _install(self, grant: Grant) -> None:
+    def install(self, grant: Grant) -> None:
         for certificate in self._credentials.install(grant):
             LOG.info("renewed the certificate %s", certificate)
         if (saved := self._credentials.saved_record()) is not None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from vswitchctl.cluster.members import CONNECT_TIMEOUT
+from vswitchctl.cluster.records import Contact
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.membership.clocks import NO_CHECK_TIME, check_clock
 from vswitchctl.membership.join_token import JoinToken
@@ -20,15 +21,16 @@ from vswitchctl.membership.messages import (
     receive_message,
     send_message,
 )
-from vswitchctl.membership.records import Contact
 from vswitchctl.pki import pem
 
 
-def request_grant(member: Contact, request: Request, certificate: Path, key: Path) -> Grant:
+def request_grant(
+    member: Contact, request: Request, certificate: Path, key: Path, source_ip: str = ""
+) -> Grant:
     """Send a request to a member whose identity is known. Raises Forbidden, Unreachable and OSError."""
     context = _context(None)
     context.load_cert_chain(certificate, key, password=lambda: b"")
-    return _grant_of(_exchange(member.location.service, context, request, identity=member.identity))
+    return _grant_of(_exchange(member.location.service, context, request, source_ip, member.identity))
 
 
 def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:

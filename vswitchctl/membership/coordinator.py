@@ -6,14 +6,14 @@ Every member runs a coordinator. If two members decide at the same time, only on
 from __future__ import annotations
 
 import logging
-import socket
 import time
 from typing import Final
 
-from vswitchctl.cluster.members import CONNECT_TIMEOUT, Cluster
+from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.ports import is_listening
+from vswitchctl.cluster.records import Roster
 from vswitchctl.membership import decisions
 from vswitchctl.membership.credentials import Credentials
-from vswitchctl.membership.records import Location, Roster
 from vswitchctl.membership.store import DATABASE_TIMEOUT, RosterStore
 from vswitchctl.pki import pem
 from vswitchctl.settings import Settings
@@ -71,16 +71,7 @@ class Coordinator:
         if {member.address for member in raft.members} != expected_addresses:
             return roster  # The previous change is not complete.
         if len(members) < wanted:
-            return decisions.promote(roster, lambda name: is_listening(roster.contacts[name].location))
+            return decisions.promote(roster, lambda name: is_listening(roster.contacts[name].location.daemon))
         if all(member.reachable for member in raft.members):
             return decisions.demote(roster, raft.leader)
         return roster
-
-
-def is_listening(location: Location) -> bool:
-    """Check whether the daemon of a host accepts connections."""
-    try:
-        socket.create_connection((str(location.ip), location.peer_port), CONNECT_TIMEOUT).close()
-    except OSError:
-        return False
-    return True

@@ -6,12 +6,11 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from pydantic import ValidationError
-
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.cluster.known_members import KnownMembers
+from vswitchctl.cluster.records import CA_KINDS, CaKind, ClusterRecord
+from vswitchctl.errors import Unreachable
 from vswitchctl.membership.clocks import check_dates
 from vswitchctl.membership.messages import Grant
-from vswitchctl.membership.records import CA_KINDS, CaKind, ClusterRecord
 from vswitchctl.pki import authority, pem
 from vswitchctl.pki.directory import IDENTITY_FILE, Directory
 from vswitchctl.pki.private_file import write_private
@@ -34,7 +33,7 @@ class Credentials:
         self.identity_file = self.directory / IDENTITY_FILE
         self.identity_key_file = self.directory / "identity.key"
         self.removal_mark = self.directory / "removed"
-        self._record_file = self.directory / "cluster.json"
+        self.known_members = KnownMembers(self.directory)
         self._ca_keys = self.directory / "ca-keys"
 
     def identity(self, host: str) -> str:
@@ -64,16 +63,23 @@ class Credentials:
 
     def saved_record(self) -> ClusterRecord | None:
         """Return the cluster record that this host has applied last. Raises UserError."""
-        text = read_if_present(self._record_file)
-        try:
-            return ClusterRecord.model_validate_json(text) if text else None
-        except ValidationError as error:
-            raise UserError(f"the file {self._record_file} is damaged", "delete the file") from error
+        return self.known_members.record()
 
     def save_record(self, cluster: ClusterRecord) -> None:
-        """Save the cluster record, and delete the keys of the CAs that no longer sign certificates."""
+        """Save the cluster record, and delete the CA keys and the hints that it has made obsolete."""
         previous = self.saved_record()
-        write_if_changed(self._record_file, cluster.model_dump_json())
+        write_if_changed(self.known_members.record_file, cluster.model_dump_json())
+        hints = self.known_members.hints()
+        unconfirmed = {
+            name: hints[name]
+            for name, member in cluster.members.items()
+            if name in hints
+            and hints[name] != member.location.ip
+            and previous
+            and previous.members.get(name) == member
+        }
+        if unconfirmed != hints:
+            self.known_members.save_hints(unconfirmed)
         for ca in previous.signing_cas - cluster.signing_cas if previous else ():
             self._ca_key_file(ca).unlink(missing_ok=True)
 
@@ -100,7 +106,7 @@ class Credentials:
         """Raise UserError if `install` would write a certificate that is not valid by this host's clock."""
         for kind, certificate in grant.certificates.items():
             pki, bundle = self.pki[kind], grant.ca_bundle(kind)
-            if replace or _needs_renewal(pki, grant.cluster.trust[kind].signer):
+            if replace or _needs_renewal(pki, grant, kind):
                 check_dates(certificate, "the new certificate of this host")
             if not pem.have_same_content(read_if_present(pki.ca), bundle):
                 check_dates(bundle, "the certificate of the CA")
@@ -109,7 +115,7 @@ class Credentials:
         """Write the files of a grant, and return the paths of the renewed certificates.
 
         An existing certificate is replaced only if it expires soon, is not valid yet, is not from the signing
-        CA or does not match its key. If `replace` is true, the certificate is always replaced.
+        CA, does not match its key or lacks the host's address. With `replace`, it is always replaced.
         """
         for ca in grant.cluster.signing_cas if grant.ca_keys else ():
             self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
@@ -121,7 +127,7 @@ class Credentials:
                 write_private(pki.ca, bundle.encode())
             if grant.ca_keys:
                 write_if_changed(pki.ca_key, self.ca_key(trust.signer))
-            if replace or _needs_renewal(pki, trust.signer):
+            if replace or _needs_renewal(pki, grant, kind):
                 write_private(pki.certificate, certificate.encode())
                 # ovsdb-server reloads a certificate only after the time stamp of the key has changed too
                 # (stream_ssl_set_key_and_cert in lib/stream-ssl.c).
@@ -137,14 +143,22 @@ class Credentials:
         self.pki["hosts"].ca_key.unlink(missing_ok=True)
 
 
-def _needs_renewal(pki: Directory, signer: str) -> bool:
+def _needs_renewal(pki: Directory, grant: Grant, kind: CaKind) -> bool:
     certificate = read_if_present(pki.certificate)
     return (
-        not pem.is_issued_by(certificate, signer)
+        not pem.is_issued_by(certificate, grant.cluster.trust[kind].signer)
         or not pem.has_started(certificate)
         or pem.days_left(certificate) < RENEWAL_DAYS
         or not authority.matches_key(pem.load(certificate), pki.key)
+        or (kind == "hosts" and _has_new_address(grant, certificate))
     )
+
+
+def _has_new_address(grant: Grant, certificate: str) -> bool:
+    old, new = (
+        authority.subject_alt_names(pem.load(text)) for text in (certificate, grant.certificates["hosts"])
+    )
+    return any(ip in new and ip not in old for ip in map(str, grant.location.ips if grant.location else ()))
 
 
 def read_if_present(file: Path) -> str:

@@ -1,4 +1,4 @@
-"""Decide which hosts are members, and when a CA rotation continues. These functions do no I/O."""
+"""Decide which hosts are members, where they are, and when a CA rotation continues, without any I/O."""
 
 from __future__ import annotations
 
@@ -7,10 +7,13 @@ from functools import reduce
 from itertools import islice
 from typing import Final
 
-from vswitchctl.membership.records import CaKind, HostRecord, Roster, Trust
+from vswitchctl.cluster.records import CaKind, HostRecord, Location, Roster, Trust
+from vswitchctl.errors import Conflict
 
 MEMBER_COUNTS: Final = (3, 5)
 """The counts are odd because, for example, four members survive no more failures than three members."""
+
+MAX_FORMER_IPS: Final = 8
 
 
 def wanted_member_count(roster: Roster) -> int:
@@ -32,6 +35,46 @@ def demote(roster: Roster, leader: str) -> Roster:
     """Demote the newest member other than the leader. `leader` is the Raft address of the leader."""
     followers = [name for name, member in roster.cluster.members.items() if member.location.raft != leader]
     return roster.without_member(followers[-1])
+
+
+def move_host(roster: Roster, name: str, location: Location) -> Roster:
+    """Give a host a new location, and its next certificate the new addresses. Raises Conflict."""
+    host, contact, members = roster.hosts[name], roster.contacts[name], roster.cluster.members
+    ips, old_ips = tuple(map(str, location.ips)), tuple(map(str, contact.location.ips))
+    if location == contact.location:
+        return roster
+    check_addresses_are_free(roster, name, location)
+    former = tuple(ip for ip in dict.fromkeys((*old_ips, *host.former_ips)) if ip not in ips)[:MAX_FORMER_IPS]
+    names = tuple(text for text in dict.fromkeys((*ips, *host.names)) if text not in former)
+    hosts = {**roster.hosts, name: host.changed(names=names, former_ips=former)}
+    if name in members:
+        for other in roster.contacts.keys() - members.keys():
+            hosts[other] = hosts[other].changed(needs_announcement=True)
+    return Roster(roster.cluster, hosts, roster.invitations).with_contact(
+        name, contact.changed(location=location)
+    )
+
+
+def check_addresses_are_free(roster: Roster, name: str, location: Location) -> None:
+    """Raise Conflict if a host other than `name` has an address of the location."""
+    for owner, contact in roster.contacts.items():
+        for ip in set(location.ips).intersection(contact.location.ips) if owner != name else ():
+            raise Conflict(
+                f"the cluster already has the host '{owner}' with the address {ip}",
+                f"choose another address, or change the address of host '{owner}' first",
+            )
+
+
+def check_former_address(roster: Roster, ip: str) -> None:
+    """Raise Conflict if some hosts may still take the holder of a certificate for `ip` for a member."""
+    unaware = [name for name in roster.contacts if roster.hosts[name].needs_announcement]
+    for member in roster.cluster.members:
+        if unaware and ip in roster.hosts[member].former_ips:
+            raise Conflict(
+                f"member '{member}' had the address {ip}, and these hosts may still use it: "
+                f"{', '.join(unaware)}",
+                "choose another address, or start or remove these hosts",
+            )
 
 
 def remove_host(roster: Roster, name: str, create_ca: Callable[[], str]) -> Roster:

@@ -6,11 +6,12 @@ import hmac
 import time
 from datetime import UTC, datetime
 
+from vswitchctl.cluster.records import HostRecord, Location, Roster
 from vswitchctl.errors import Conflict, Forbidden, UserError
+from vswitchctl.membership import decisions
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.join_token import digest
 from vswitchctl.membership.messages import Grant, Request
-from vswitchctl.membership.records import HostRecord, Roster
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.pki import authority, pem
 
@@ -32,7 +33,7 @@ class Issuer:
         roster = self._store.update(lambda roster: _adopt(roster, request, client_certificate))
         return self._grant(roster, request)
 
-    def sync(self, request: Request, client_certificate: str) -> Grant:
+    def sync(self, request: Request, client_certificate: str, source_ip: str) -> Grant:
         """Store the state that a registered host reports, and return the host's credentials.
 
         A member without a quorum also replies, because the quorum may depend on a renewed certificate.
@@ -43,7 +44,13 @@ class Issuer:
             host = roster.hosts.get(request.host)
             if host is None or host.contact is None or host.contact.identity != client_certificate:
                 raise Forbidden(f"the client certificate is not the identity of host '{request.host}'")
-            return _with_report(roster, request) if has_quorum and not host.removed else roster
+            if not has_quorum or host.removed:
+                return roster
+            roster = _with_report(roster, request)
+            if request.location is None:
+                return roster
+            _check_location(roster, request.location, source_ip)
+            return decisions.move_host(roster, request.host, request.location)
 
         return self._grant(self._store.update(store_report), request).changed(is_current=has_quorum)
 
@@ -68,7 +75,14 @@ class Issuer:
             for ca in cluster.signing_cas
             if not pem.has_started(ca)
         }
-        return Grant(cluster=cluster, certificates=certificates, ca_keys=ca_keys, backdated=backdated)
+        location = roster.contacts[request.host].location
+        return Grant(
+            cluster=cluster,
+            certificates=certificates,
+            ca_keys=ca_keys,
+            backdated=backdated,
+            location=location,
+        )
 
 
 def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
@@ -85,14 +99,19 @@ def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
         raise Forbidden(f"the token expired at {expiry:%Y-%m-%d %H:%M:%S} UTC", remedy)
     if invitation.used_by:
         return roster
-    location = request.contact.location if request.contact else None
+    _check_location(roster, request.contact.location if request.contact else None, source_ip)
+    roster = _register(roster, request, HostRecord(names=(source_ip,), eligible=invitation.eligible))
+    return roster.with_invitation(name, invitation.changed(used_by=keys_digest))
+
+
+def _check_location(roster: Roster, location: Location | None, source_ip: str) -> None:
+    """Check that a host may have a certificate for the address that it claims."""
     if location is None or str(location.ip) != source_ip or location.database_ip is not None:
         raise Forbidden(
             f"the request came from {source_ip}, which is not the address that the host wants to use",
-            "choose an address with --address that the members can reach without NAT",
+            "choose an address that the members can reach without NAT",
         )
-    roster = _register(roster, request, HostRecord(names=(source_ip,), eligible=invitation.eligible))
-    return roster.with_invitation(name, invitation.changed(used_by=keys_digest))
+    decisions.check_former_address(roster, source_ip)
 
 
 def _adopt(roster: Roster, request: Request, certificate: str) -> Roster:
@@ -124,9 +143,12 @@ def _register(roster: Roster, request: Request, host: HostRecord) -> Roster:
 
 def _with_report(roster: Roster, request: Request) -> Roster:
     name, host = request.host, roster.hosts[request.host]
-    host = host.changed(step=min(request.step, roster.cluster.step), serving=request.serving)
+    host = host.changed(
+        step=min(request.step, roster.cluster.step), serving=request.serving, needs_announcement=False
+    )
     if not roster.cluster.rotation:
-        host = host.changed(names=tuple(dict.fromkeys((*host.names, *_certified_names(roster, request)))))
+        names = dict.fromkeys((*host.names, *_certified_names(roster, request)))
+        host = host.changed(names=tuple(text for text in names if text not in host.former_ips))
     if request.resigned and name in roster.cluster.members:
         roster, host = roster.without_member(name), host.changed(eligible=False)
     roster = roster.with_host(name, host)

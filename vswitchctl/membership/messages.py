@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from pydantic import Field
 
-from vswitchctl.membership.records import CaKind, ClusterRecord, Contact, Record
+from vswitchctl.cluster.records import CaKind, ClusterRecord, Contact, Location, Record
 from vswitchctl.model.document.value_types import Name
 from vswitchctl.time_scale import scaled
 
@@ -29,7 +29,7 @@ class Request(Record):
 
     The member issues a certificate for each key in `public_keys`. `certificate` is the current host
     certificate, whose names are kept. `resigned` is true after the command `db leave`. `identity` replaces an
-    identity that is not valid yet, and must have the same key.
+    identity that is not valid yet, and must have the same key. `location` is the host's new location.
     """
 
     action: Literal["ca", "join", "adopt", "sync"]
@@ -42,6 +42,7 @@ class Request(Record):
     serving: bool = False
     resigned: bool = False
     identity: str = ""
+    location: Location | None = None
 
 
 class Grant(Record):
@@ -49,7 +50,8 @@ class Grant(Record):
 
     `ca_keys` maps the fingerprint of each CA to its private key. Only a member receives these keys.
 
-    `backdated` maps each CA that is not valid yet to an equivalent certificate that is valid.
+    `backdated` maps each CA that is not valid yet to an equivalent certificate that is valid. `location`
+    is where the cluster expects the host, and is None if the member runs a release before 0.9.0.
 
     `is_current` is false if the replying member has no quorum, and therefore did not store the report.
     """
@@ -59,6 +61,7 @@ class Grant(Record):
     ca_keys: dict[str, str] = Field(default_factory=dict, repr=False)
     is_current: bool = True
     is_removed: bool = False
+    location: Location | None = None
     backdated: dict[str, str] = Field(default_factory=dict)
 
     def ca_bundle(self, kind: CaKind) -> str:

@@ -17,6 +17,7 @@ from pydantic import ValidationError
 
 from vswitchctl.api.http.limits import Buckets, Slots, site_of
 from vswitchctl.api.http.tls import bind_tcp
+from vswitchctl.cluster.records import Roster
 from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.membership.clocks import NO_CHECK_TIME
 from vswitchctl.membership.credentials import Credentials
@@ -29,7 +30,6 @@ from vswitchctl.membership.messages import (
     receive_message,
     send_message,
 )
-from vswitchctl.membership.records import Roster
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.pki import pem
 from vswitchctl.plurals import counted
@@ -108,6 +108,8 @@ class MembershipServer:
     def _serve(self, connection: socket.socket, ip: str, slots: ExitStack) -> None:
         try:
             connection.settimeout(MESSAGE_TIMEOUT)
+            if not connection.recv(1, socket.MSG_PEEK):
+                return  # The client has only checked that the port is open.
             roster = self._store.read()
             with self._context(roster).wrap_socket(connection, server_side=True) as tls:
                 request = Request.model_validate_json(receive_message(tls))
@@ -151,7 +153,7 @@ class MembershipServer:
             if request.action == "ca":
                 return Reply(ca=roster.cluster.trust["members"].signer, time=time.time())
             if request.action == "sync":
-                grant = self._issuer.sync(request, certificate)
+                grant = self._issuer.sync(request, certificate, ip)
                 self._on_report()
                 return Reply(grant=grant)
             return self._register(request, certificate, ip)

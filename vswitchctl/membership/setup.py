@@ -8,21 +8,20 @@ import shutil
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from vswitchctl import config_file
 from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.ports import is_absent
+from vswitchctl.cluster.records import ClusterRecord, Contact, HostRecord, Roster, Trust
 from vswitchctl.drivers.processes.embedded import Embedded
-from vswitchctl.drivers.processes.filter_process import listen_at
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.membership.client import request_join
 from vswitchctl.membership.credentials import Credentials, read_if_present
 from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.join_token import JoinToken
 from vswitchctl.membership.messages import Request
-from vswitchctl.membership.records import ClusterRecord, Contact, HostRecord, Roster, Trust
 from vswitchctl.membership.store import RosterStore
-from vswitchctl.model.document.ovsdb_addresses import ServerAddress
 from vswitchctl.model.document.value_types import NAME
 from vswitchctl.pki import authority, pem
 from vswitchctl.settings import Settings, make_private
@@ -58,12 +57,13 @@ def create_cluster(settings: Settings, address: str | None) -> Settings:
     if store.exists() if role.is_member else _uses_other_hosts(settings):
         raise Conflict(
             "this host already belongs to a cluster",
-            "to add or replace a host, run on a member: vswitchctl cluster invite NAME",
+            "to add or replace a host, run on a member: vswitchctl cluster invite NAME. To change the "
+            "address of this host, run: vswitchctl cluster set-address ADDRESS",
         )
     _check_ca_keys(credentials, role)
     settings = _choose_address(settings, address, OUTSIDE_ADDRESSES)
     role = DatabaseRole(settings)
-    _save_settings(settings)
+    save_settings(settings)
     if not role.is_member:
         _create_database(settings, credentials, store)
     trust = {}
@@ -139,7 +139,7 @@ def join_cluster(
     )
     grant = request_join(token, request, str(location.ip))
     draft.check_grant(grant, replace=True)
-    _save_settings(settings)
+    save_settings(settings)
     stop_daemon()
     DatabaseRole(settings).abandon_database(grant.cluster)
     credentials.delete_member_secrets()
@@ -163,7 +163,8 @@ def _check_can_join(settings: Settings, token: JoinToken, replace: bool) -> None
     if not Embedded(settings).intent_is_private:
         raise Conflict(
             "this host already belongs to a cluster",
-            "remove the host from that cluster with 'vswitchctl cluster remove', and then add --replace",
+            "remove the host from that cluster with 'vswitchctl cluster remove', and then add --replace. To "
+            "change only its address, run: vswitchctl cluster set-address ADDRESS",
         )
     if topologies := sorted(Cluster(settings).own_topologies()):
         raise Conflict(
@@ -184,10 +185,21 @@ def _choose_address(settings: Settings, address: str | None, destinations: tuple
     """
     chosen = address or settings.peer_listen or _source_address(destinations)
     settings = settings.model_copy(update={"peer_listen": chosen})
-    listen_at(ServerAddress("ssl", configured_location(settings).ip, 0)).close()
+    remedy = (
+        "give an address of this host with --address"
+        if address
+        else "the address comes from the setting peer_listen. Give the current address with --address"
+    )
+    check_own_address(configured_location(settings).ip, remedy)
     settings.make_directories()
     make_private(settings.pki_dir)
     return settings
+
+
+def check_own_address(ip: IPv4Address | IPv6Address, remedy: str) -> None:
+    """Raise UserError with this remedy unless the host has the address."""
+    if is_absent(str(ip)):
+        raise UserError(f"this host does not have the address {ip}", remedy)
 
 
 def _source_address(destinations: tuple[str, ...]) -> str:
@@ -206,5 +218,5 @@ def _source_address(destinations: tuple[str, ...]) -> str:
     )
 
 
-def _save_settings(settings: Settings) -> None:
+def save_settings(settings: Settings) -> None:
     config_file.save({"host": settings.host, "peer_listen": settings.peer_listen}, os.environ)

@@ -4,36 +4,45 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.ports import describe_ports, is_absent
+from vswitchctl.cluster.records import Roster
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import Unreachable
 from vswitchctl.membership import decisions
-from vswitchctl.membership.coordinator import is_listening
+from vswitchctl.membership.clocks import CLOCK_REMEDY, MAX_JOIN_SKEW
+from vswitchctl.membership.connectivity import Survey, survey
 from vswitchctl.membership.credentials import Credentials
-from vswitchctl.membership.database_role import DatabaseRole
-from vswitchctl.membership.records import Roster
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.database import MemberView
 from vswitchctl.settings import Settings
 
-POLL_INTERVAL: Final = 0.3
-MAX_CONCURRENT_PROBES: Final = 64
+POLL_INTERVAL: Final = 0.5
+
+FIREWALL_REMEDY: Final = "check that no firewall blocks the connections"
+ADDRESS_REMEDY: Final = (
+    "if the host has a new address, run on that host: vswitchctl cluster set-address ADDRESS"
+)
 
 
 class ClusterHostView(View):
-    """A host of the cluster. `state` is 'ready', or says why the host is not ready."""
+    """A host of the cluster. `state` is 'ready', or says why the host is not ready.
+
+    `closed_ports` lists the TCP ports of the host that the other hosts cannot reach.
+    """
 
     name: str
     address: str = ""
     role: Literal["member", "eligible", "host"] = "host"
     state: str
+    closed_ports: tuple[int, ...] = ()
 
 
 class InvitationView(View):
@@ -51,6 +60,13 @@ class MembershipView(View):
     rotating: bool = False
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+
+
+class _Fault(NamedTuple):
+    """The state of a host that is not ready, and an explanation if `doctor` on that host has none."""
+
+    state: str
+    problem: str = ""
 
 
 def wait_for(settings: Settings, is_done: Callable[[MembershipView], bool], seconds: float) -> MembershipView:
@@ -76,11 +92,14 @@ def read_status(settings: Settings) -> MembershipView:
         has_quorum = store.has_quorum()
         servers = {server.address: server for server in database.raft_status().members}
     else:
-        store, has_quorum = RosterStore(settings, database.status().remote), True
+        store, has_quorum = RosterStore(settings, _find_relay(settings)), True
     with Identity(settings.pki_dir).shown():
         roster, versions = store.read(), store.daemon_versions()
-    with ThreadPoolExecutor(MAX_CONCURRENT_PROBES) as threads:
-        hosts = list(threads.map(lambda name: _describe_host(roster, name, servers), roster.contacts))
+    connections = survey(settings, roster)
+    faults = {
+        name: next(_find_faults(settings, connections, name, servers), None) for name in roster.contacts
+    }
+    hosts = [_describe_host(connections, name, fault) for name, fault in faults.items()]
     hosts += [
         ClusterHostView(name=name, state=f"not registered (release {version})")
         for name, version in sorted(versions.items())
@@ -99,45 +118,114 @@ def read_status(settings: Settings) -> MembershipView:
             if not invitation.used_by and invitation.expires > time.time()
         ),
         rotating=bool(roster.cluster.rotation),
-        problems=tuple(_find_problems(roster, hosts, has_quorum)),
-        warnings=tuple(_find_warnings(roster)),
+        problems=tuple(_find_problems(roster, hosts, faults, has_quorum)),
+        warnings=tuple(_find_warnings(roster, servers or {})),
     )
 
 
-def _describe_host(roster: Roster, name: str, servers: Mapping[str, MemberView] | None) -> ClusterHostView:
-    """Describe a host. `servers` is None if the local host is not a member and so has no Raft status."""
-    host, is_member = roster.hosts[name], name in roster.cluster.members
-    location = roster.contacts[name].location
-    state = "ready"
-    if not is_listening(location):
-        state = "daemon unreachable"
-    elif host.step < roster.cluster.step:
-        state = "updating its certificates"
-    elif host.serving != is_member:
-        state = "becoming a member" if is_member else "leaving the database"
-    elif is_member and servers is not None:
+def _find_relay(settings: Settings) -> str:
+    """Return a database server that this ordinary host can read. Raises Unreachable with the likely cause."""
+    try:
+        return Cluster(settings).status().remote
+    except Unreachable as error:
+        if settings.peer_listen and is_absent(ip := str(configured_location(settings).ip)):
+            raise Unreachable(f"this host does not have its address {ip}", ADDRESS_REMEDY) from error
+        closed = Credentials(settings.pki_dir).known_members.closed_ports(settings.host)
+        if not any(closed.values()):
+            raise
+        raise Unreachable(
+            f"this host cannot read the database, and cannot reach {_describe_unreached(closed)}",
+            f"start the members, and {FIREWALL_REMEDY}. If the members have new addresses, run: vswitchctl "
+            "cluster set-address ADDRESS --member NAME=ADDRESS",
+        ) from error
+
+
+def _describe_unreached(ports: Mapping[str, tuple[int, ...]]) -> str:
+    return ", ".join(f"{host} on {describe_ports(numbers)}" for host, numbers in ports.items() if numbers)
+
+
+def _find_faults(
+    settings: Settings, connections: Survey, name: str, servers: Mapping[str, MemberView] | None
+) -> Iterator[_Fault]:
+    """Yield why a host is not ready, causes before effects. Only a member has the Raft status `servers`."""
+    roster = connections.roster
+    host, location, is_member = (
+        roster.hosts[name],
+        roster.contacts[name].location,
+        name in roster.cluster.members,
+    )
+    if name == settings.host and (lost := [ip for ip in map(str, location.ips) if is_absent(ip)]):
+        yield _Fault("address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}")
+    if closed := connections.closed_ports(name):
+        ports = describe_ports(closed)
+        remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
+        yield _Fault(
+            f"unreachable on {ports}",
+            f"host {name} accepts no connections on TCP {ports}; {remedy}"
+            + (f"; {ADDRESS_REMEDY}" if location.peer_port in closed else ""),
+        )
+    if unreached := connections.unreached_ports(name):
+        state = f"cannot reach {_describe_unreached(unreached)}"
+        yield _Fault(state, f"host {name} {state}; {FIREWALL_REMEDY} on either host")
+    if failure := connections.failures.get(name):
+        yield _Fault("daemon does not reply", failure)
+    if report := connections.reports.get(name):
+        if abs(skew := report.time - connections.time) > MAX_JOIN_SKEW:
+            difference = f"{abs(skew) / 60:.0f} minutes {'ahead of' if skew > 0 else 'behind'}"
+            yield _Fault(
+                "clock differs", f"the clock of host {name} is {difference} this host's; {CLOCK_REMEDY}"
+            )
+        if not report.connected:
+            yield _Fault("disconnected from the database")
+    if host.step < roster.cluster.step:
+        yield _Fault("updating its certificates")
+    if host.serving != is_member:
+        yield _Fault("becoming a member" if is_member else "leaving the database")
+    # A member whose own port is closed does not hear from all other members, although they work.
+    if is_member and servers is not None and not connections.closed_ports(settings.host):
         server = servers.get(location.raft)
-        state = "ready" if server is not None and server.reachable else "database server unreachable"
+        if server is None or not server.reachable:
+            yield _Fault("database server unreachable")
+
+
+def _describe_host(connections: Survey, name: str, fault: _Fault | None) -> ClusterHostView:
+    roster = connections.roster
     return ClusterHostView(
         name=name,
-        address=str(location.ip),
-        role="member" if is_member else "eligible" if host.eligible else "host",
-        state=state,
+        address=str(roster.contacts[name].location.ip),
+        role="member"
+        if name in roster.cluster.members
+        else "eligible"
+        if roster.hosts[name].eligible
+        else "host",
+        state=fault.state if fault else "ready",
+        closed_ports=tuple(sorted(connections.closed_ports(name))),
     )
 
 
-def _find_problems(roster: Roster, hosts: list[ClusterHostView], has_quorum: bool) -> Iterator[str]:
+def _find_problems(
+    roster: Roster, hosts: list[ClusterHostView], faults: Mapping[str, _Fault | None], has_quorum: bool
+) -> Iterator[str]:
     if not has_quorum:
         yield "the database has no majority, so the cluster accepts no changes"
     if roster.cluster.rotation:
         yield "the cluster is replacing a CA, and still accepts the certificates of the old CA"
     if (wanted := decisions.wanted_member_count(roster)) != len(roster.cluster.members):
         yield f"the cluster is changing the number of its members to {wanted}"
-    if names := [host.name for host in hosts if host.state != "ready"]:
+    explained = {name: fault.problem for name, fault in faults.items() if fault and fault.problem}
+    yield from explained.values()
+    if names := [host.name for host in hosts if host.state != "ready" and host.name not in explained]:
         yield f"these hosts are not ready: {', '.join(names)}; run 'vswitchctl doctor' on these hosts"
 
 
-def _find_warnings(roster: Roster) -> Iterator[str]:
+def _find_warnings(roster: Roster, servers: Mapping[str, MemberView]) -> Iterator[str]:
+    known = {contact.location.raft for contact in roster.contacts.values()}
+    for address, server in servers.items():
+        if address not in known and not server.reachable and len(servers) > len(roster.cluster.members):
+            yield (
+                f"the database server {address} belongs to no host, but counts for the majority; to remove "
+                f"it, run: vswitchctl db leave --member {address}"
+            )
     lagging = [name for name in decisions.lagging_hosts(roster) if roster.hosts[name].step]
     if lagging and not roster.cluster.rotation:
         yield f"these hosts accept revoked certificates until their daemons reconnect: {', '.join(lagging)}"

@@ -6,12 +6,12 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
+from vswitchctl.cluster.records import ClusterRecord, HostRecord, Invitation, Record, Roster
 from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import ApplyError, NotFound, Unreachable
 from vswitchctl.intent.tables import CLUSTER_RECORD, HOST, TUNNEL_KEY
-from vswitchctl.membership.records import ClusterRecord, HostRecord, Invitation, Record, Roster
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 

@@ -9,13 +9,14 @@ import time
 from contextlib import suppress
 from typing import Final
 
+from vswitchctl.cluster.records import ClusterRecord
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.membership.agent import Agent
+from vswitchctl.membership.announcer import Announcer
 from vswitchctl.membership.coordinator import Coordinator
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.database_role import DatabaseRole, configured_location
-from vswitchctl.membership.records import ClusterRecord
 from vswitchctl.membership.server import MembershipServer
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.settings import Settings
@@ -51,9 +52,9 @@ class MembershipWorker(Worker):
         self._role = DatabaseRole(settings)
         self._stopping, self._roster_changed = threading.Event(), threading.Event()
         self._agent = Agent(settings, self._stopping.is_set)
-        self._coordinator = Coordinator(settings)
+        self._coordinator, self._announcer = Coordinator(settings), Announcer(settings)
         self._server: MembershipServer | None = None
-        self._observed = ("", False)
+        self._observed = ("", False, 0)
         self._is_synced = False
         self._due, self._retry_interval, self._failing_since = 0.0, 0.0, math.inf
         self._problem = ""
@@ -72,6 +73,7 @@ class MembershipWorker(Worker):
     def close(self) -> None:
         self._stopping.set()
         super().close()
+        self._announcer.close()
         if self._server is not None:
             self._server.close()
 
@@ -79,7 +81,11 @@ class MembershipWorker(Worker):
         # Do not treat a download as a lost connection. All hosts download a new topology at the same time,
         # so they would all contact the cluster members while those members are already busy.
         is_connected = self._database.connected or (self._observed[1] and self._database.is_downloading)
-        observed = self._database.cluster_record(), is_connected
+        observed = (
+            self._database.cluster_record(),
+            is_connected,
+            self._credentials.known_members.hints_stamp(),
+        )
         is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
         if observed != self._observed or is_renewal_due or self._was_clock_set():
             self._observed, self._is_synced = observed, False
@@ -99,22 +105,30 @@ class MembershipWorker(Worker):
 
     def _attempt(self) -> bool:
         """Do the pending work, report a lasting failure, and return whether the work is done."""
+        wrong_address = ""
         try:
             saved = self._credentials.saved_record()
             exclusion = self._describe_exclusion(saved)
             self._update_server()
-            is_done = bool(exclusion) or self._role.is_standalone or self._follow_cluster(saved)
+            is_done = bool(exclusion) or self._role.is_standalone
+            if not is_done:
+                try:
+                    is_done = self._follow_cluster(saved)
+                finally:
+                    wrong_address = self._agent.describe_wrong_address()
         except (VswitchctlError, OSError) as error:
             self._failing_since = min(self._failing_since, time.monotonic())
-            if time.monotonic() - self._failing_since > REPORT_TIMEOUT:
+            if wrong_address:
+                self._report(wrong_address)
+            elif time.monotonic() - self._failing_since > REPORT_TIMEOUT:
                 self._report(f"cannot update this host's certificates or its role in the cluster: {error}")
             return False
         self._failing_since = math.inf
-        self._report(exclusion)
+        self._report(exclusion or wrong_address)
         return is_done
 
     def _follow_cluster(self, saved: ClusterRecord | None) -> bool:
-        text, is_connected = self._observed
+        text, is_connected, _ = self._observed
         records = filter(None, (saved, ClusterRecord.model_validate_json(text) if text else None))
         cluster = max(records, key=lambda record: record.revision, default=None)
         if cluster is None:
@@ -126,7 +140,12 @@ class MembershipWorker(Worker):
             self._update_server()
         if self._credentials.removal_mark.exists():
             return False  # The next attempt reports the removal.
-        return self._is_synced and (self._server is None or self._coordinator.run())
+        return self._is_synced and (self._server is None or self._lead())
+
+    def _lead(self) -> bool:
+        """Do the work of a member, and return whether none remains."""
+        is_announced = self._announcer.run(RosterStore(self._settings).read())
+        return self._coordinator.run() and is_announced
 
     def _describe_exclusion(self, saved: ClusterRecord | None) -> str:
         if self._credentials.removal_mark.exists():

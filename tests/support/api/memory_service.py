@@ -231,7 +231,9 @@ class MemoryService(DeclaredService):
         self.health = Capability(views=lambda kinds=(): self.health_views)
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
-        self.store = Capability(migrations=lambda: self.migration_views, read=MemoryStore(self).read)
+        self.store = Capability(
+            migrations=lambda: self.migration_views, read=MemoryStore(self).read, connected=True
+        )
         self.acl_counters = self.local_acl_counters = Capability(rules=self._rules)
         self.audit = Capability(
             read=lambda *_, wide: EXAMPLES["AclAuditView"],

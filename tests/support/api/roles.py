@@ -74,6 +74,8 @@ TABLE = {
     "GET /acls/log": Ask("/acls/log", V, tenant=200),
     "POST /trace": Ask("/trace", V, tenant=200, body=TRACE),
     "POST /trace/switch": Ask("/trace/switch", V, body=SWITCH),
+    "GET /hosts:connectivity": Ask("/hosts:connectivity", V),
+    "POST /hosts:announce": Ask("/hosts:announce", V, 409, body={"address": "192.0.2.1"}),
     "GET /hosts/{name}/liveness": Ask("/hosts/hv3/liveness", V),
     "POST /vms/{domain}/release": Ask("/vms/both/release", O),
     "GET /vms": Ask("/vms", V, tenant=200),

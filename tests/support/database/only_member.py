@@ -10,13 +10,13 @@ from ipaddress import ip_address
 from pathlib import Path
 from unittest.mock import patch
 
+from vswitchctl.cluster.records import Contact, Location
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.membership.administration import Administration
 from vswitchctl.membership.client import request_join
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.join_token import JoinToken
 from vswitchctl.membership.messages import Grant, Request
-from vswitchctl.membership.records import Contact, Location
 from vswitchctl.membership.server import MembershipServer
 from vswitchctl.membership.setup import create_cluster
 from vswitchctl.membership.store import RosterStore

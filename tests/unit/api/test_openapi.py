@@ -107,6 +107,8 @@ OPERATIONS = {
     "attach_nic": "POST /vms/{domain}/nics",
     "detach_nic": "DELETE /vms/{domain}/nics/{mac}",
     "release_vm": "POST /vms/{domain}/release",
+    "get_connectivity": "GET /hosts:connectivity",
+    "announce_address": "POST /hosts:announce",
     "get_liveness": "GET /hosts/{name}/liveness",
     "migrate_vm": "POST /vms/{domain}/migration",
     "abort_migration": "DELETE /vms/{domain}/migration",
@@ -120,7 +122,7 @@ SILENT = {
     *("follow_operation", "follow_dropped_packets", "scrape_metrics", "get_topology_text"),
     *("attach_nic", "detach_nic", "revoke_token", "abort_migration", "abort_evacuation"),
     "stop_capture",
-    "forget_host",
+    *("forget_host", "announce_address"),
 }
 """Calls without an answer to show: streams, text, and 204."""
 

@@ -74,7 +74,7 @@ WITHOUT = {
     *("GET /topologies:parts", "POST /topologies/{name}:plan-destroy", "GET /topologies/{name}/acls"),
     *("GET /operations/{operation_id}", "GET /operations/{operation_id}/events", "POST /trace/switch"),
     *("GET /traffic", "GET /topologies/{name}:reachability"),
-    "POST /captures:stop",
+    *("POST /captures:stop", "GET /hosts:connectivity", "POST /hosts:announce"),
     *("GET /vms:discover", "GET /migrations/{migration}", "POST /topologies:validate"),
     *("GET /topologies/{topology}/history/{generation}", "GET /topologies/{topology}/networks/{name}"),
     *("GET /topologies/{topology}/qos/{name}", "GET /topologies/{topology}/routers/{name}"),

@@ -6,8 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from vswitchctl.membership import decisions
-from vswitchctl.membership.records import (
+from vswitchctl.cluster.records import (
     CA_KINDS,
     ClusterRecord,
     Contact,
@@ -17,6 +16,7 @@ from vswitchctl.membership.records import (
     Roster,
     Trust,
 )
+from vswitchctl.membership import decisions
 
 
 def build_roster(roles: str) -> Roster:

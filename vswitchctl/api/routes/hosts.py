@@ -12,17 +12,20 @@ from typing import Annotated
 from fastapi import Depends, Path, Request
 
 from vswitchctl import config_file
-from vswitchctl.api.dependencies import HostDep
+from vswitchctl.api.dependencies import HostDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep, is_of_one, outcome, parsed, peers_of, question_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import HostView
+from vswitchctl.model.views.membership import Announcement, ConnectivityView
 from vswitchctl.model.views.recovery import LivenessView
+from vswitchctl.model.views.tokens import Role
 
 router = noun_router("hosts", "/hosts")
 
@@ -125,6 +128,26 @@ def hosts(
     awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
     views = _mark_split_brain((*own, *others, *awaited))
     return tuple(view.model_copy(update={"labels": labels.get(view.name, {})}) for view in views)
+
+
+@router.get(":connectivity")
+def connectivity(request: Request, host: HostDep) -> ConnectivityView:
+    """Check whether this host reaches the intent database and the ports of the members."""
+    members = peers_of(request).members
+    closed_ports = members.closed_ports(host.name) if members else {}
+    return ConnectivityView(connected=host.store.connected, closed_ports=closed_ports, time=time.time())
+
+
+@router.post(":announce", status_code=HTTPStatus.NO_CONTENT)
+@access(Role.VIEWER)
+def announce_address(announcement: Announcement, request: Request) -> None:
+    """Tell this host the new address of a member. Only the daemon of that member may send the request.
+
+    The host uses the address only if the server there has the identity of the member.
+    """
+    if (members := peers_of(request).members) is None:
+        raise Conflict("this host belongs to no cluster")
+    members.accept_announcement(caller_of(request).host, announcement.address)
 
 
 @router.get("/{name}/liveness")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from vswitchctl.diagnostics.doctor import (
     addresses,
     certificates,
+    cluster_address,
     database,
     files,
     foreign,
@@ -27,6 +28,7 @@ __all__ = ["HostFacts", "findings"]
 
 _CORE_CHECKS = (
     HostCheck(processes.findings, order=10),
+    HostCheck(cluster_address.findings, order=15),
     HostCheck(switch.findings, order=20),
     HostCheck(database.findings, order=30),
     HostCheck(files.findings, order=40),

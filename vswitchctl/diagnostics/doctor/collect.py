@@ -11,6 +11,7 @@ from pathlib import Path
 
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.diagnostics.doctor import findings
+from vswitchctl.diagnostics.doctor.address_facts import with_address_facts
 from vswitchctl.diagnostics.doctor.boot import boot_findings
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
@@ -262,7 +263,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
     with Identity(settings.pki_dir).shown():
-        database = database_facts(settings)
+        database = with_address_facts(database_facts(settings), settings)
     intent: Intent = {}
     mtus: dict[Device, int] = {}
     devices: Mapping[str, HostDevice] = {}

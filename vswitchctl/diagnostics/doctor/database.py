@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.cluster.faults import faults
+from vswitchctl.cluster.faults import faults, find_local_faults
 from vswitchctl.drivers.processes.database_file import parse_version
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
 from vswitchctl.model.views.doctor import FindingView
@@ -27,8 +27,15 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             remedy=database.remedy or "start the intent database: sudo vswitchctl up",
         )  # fmt: skip
     else:
-        cluster_faults = () if database.cluster is None else tuple(faults(database.cluster))
-        for fault in cluster_faults:
+        cluster_faults = (
+            () if database.cluster is None else tuple(faults(database.cluster, database.listening))
+        )
+        # A member that has lost its address would blame the other members.
+        for fault in (
+            find_local_faults(database.cluster)
+            if database.cluster and database.lost_address
+            else cluster_faults
+        ):
             yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
         if not any(fault.level == "error" for fault in cluster_faults):
             yield _check_schema(database)

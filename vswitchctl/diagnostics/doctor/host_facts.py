@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import errno
 import fcntl
 import gzip
 import os
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import Literal
 
 import vswitchctl
+from vswitchctl.cluster.ports import is_absent
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts
 from vswitchctl.settings import Settings
@@ -139,11 +139,13 @@ def _read_mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[st
 def absent_addresses(settings: Settings) -> dict[str, str]:
     """Find the configured listen addresses that are not assigned to any interface of this host.
 
-    This can happen while the host waits for a DHCP lease. The result is keyed by setting name.
+    This can happen while the host waits for a DHCP lease. The result is keyed by setting name. The
+    address of a host in a managed cluster is left out, because `address_facts.py` checks it.
     """
-    listen_settings = {"api_listen": settings.api_addresses, "peer_listen": settings.peer_listen.split()}
+    peer_addresses = [] if settings.database_servers_file.exists() else settings.peer_listen.split()
+    listen_settings = {"api_listen": settings.api_addresses, "peer_listen": peer_addresses}
     absent = {
-        setting: ", ".join(filter(_is_absent, map(_parse_address, texts)))
+        setting: ", ".join(filter(is_absent, map(_parse_address, texts)))
         for setting, texts in listen_settings.items()
     }
     return {setting: addresses for setting, addresses in absent.items() if addresses}
@@ -155,12 +157,3 @@ def _parse_address(text: str) -> str:
         with contextlib.suppress(ValueError):
             return str(ip_address(address.removeprefix("[").removesuffix("]")))
     return ""  # Ignore an invalid listen address, because the daemon reports it at startup.
-
-
-def _is_absent(address: str) -> bool:
-    try:
-        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as test_socket:
-            test_socket.bind((address, 0))
-    except OSError as error:
-        return error.errno == errno.EADDRNOTAVAIL
-    return False

@@ -86,6 +86,8 @@ class DatabaseFacts:
     - `unknown` is the error if the database could not be read, and `remedy` says how to fix the error.
     - `served` is the schema version of the running database.
     - `wanted` is the schema version that vswitchctl expects.
+    - `listening` lists the members that Raft cannot reach, although their port accepts connections.
+    - `lost_address` is this host's address in its cluster if the host no longer has that address.
     """
 
     remote: str
@@ -94,6 +96,8 @@ class DatabaseFacts:
     wanted: str = ""
     cluster: ClusterView | None = None
     remedy: str = ""
+    listening: tuple[str, ...] = ()
+    lost_address: str = ""
 
 
 @dataclass(frozen=True, slots=True)

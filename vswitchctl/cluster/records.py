@@ -38,6 +38,23 @@ class Location(Record):
     database_ip: IPvAnyAddress | None = None
 
     @property
+    def ips(self) -> tuple[IPvAnyAddress, ...]:
+        return (self.ip,) if self.database_ip is None else (self.ip, self.database_ip)
+
+    def moved_to(self, ip: IPvAnyAddress) -> Self:
+        """Return the location with the same ports, and one address for the daemon and the database."""
+        return self.changed(ip=ip, database_ip=None)
+
+    @property
+    def daemon(self) -> tuple[str, int]:
+        """Return the address at which the daemon accepts requests from other daemons."""
+        return str(self.ip), self.peer_port
+
+    @property
+    def daemon_address(self) -> str:
+        return f"{ServerAddress('ssl', self.ip, self.peer_port).host}:{self.peer_port}"
+
+    @property
     def service(self) -> tuple[str, int]:
         """Return the address at which a member accepts joins and certificate requests."""
         return str(self.ip), self.peer_port + 1
@@ -67,6 +84,8 @@ class HostRecord(Record):
     - `had_ca_keys` is true if the host is a member or has ever been a member.
     - `step` is the last step of a CA rotation that the host has completed.
     - `serving` is true if the host has reported that it runs a database server.
+    - `former_ips` lists addresses that the host has given up, and that its certificates must not name again.
+    - `needs_announcement` is true if the host has not contacted a member since a member changed its address.
     """
 
     contact: Contact | None = None
@@ -76,6 +95,8 @@ class HostRecord(Record):
     removed: bool = False
     step: int = 0
     serving: bool = False
+    former_ips: tuple[str, ...] = ()
+    needs_announcement: bool = False
 
 
 class Invitation(Record):

@@ -1,0 +1,70 @@
+"""Change the addresses of the servers in the Raft log of a stopped database server.
+
+ovsdb-tool(1) has no command for this, and a membership change needs a majority at the old addresses. Raft
+identifies a server by its ID, and uses the address only to connect (raft_open_conn in ovsdb/raft.c). The
+members therefore keep their votes and their log entries, and the newest log wins the next election as usual.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
+from vswitchctl.errors import UserError
+from vswitchctl.pki.private_file import write_private
+
+
+def replace_addresses(file: Path, addresses: Mapping[str, str]) -> None:
+    """Replace each key of `addresses` with its value, atomically. Raises UserError and OSError."""
+    draft = file.with_name(f"{file.name}.new")
+    try:
+        write_private(draft, b"".join(_rewrite_records(file, addresses)))
+        run_tool("check-cluster", str(draft))
+        draft.replace(file)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
+def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes]:
+    """Yield the records of the new file. "Clustered Format" in ovsdb(5) describes them."""
+    with file.open("rb") as log:
+        while header := log.readline():
+            try:
+                text = log.read(int(header.split()[2]))
+                if header != _header(text):
+                    raise ValueError("a record does not match its checksum")
+                record = json.loads(text)
+            except (ValueError, IndexError) as error:
+                raise UserError(
+                    f"the database file {file} is damaged: {error}",
+                    "change the addresses of the other members first. This host then copies their database",
+                ) from error
+            if changes := _changed_fields(record, addresses):
+                text = (
+                    json.dumps(record | changes, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
+                )
+            yield _header(text) + text
+
+
+def _changed_fields(record: Mapping[str, Any], addresses: Mapping[str, str]) -> dict[str, Any]:
+    def replaced(address: str) -> str:
+        return addresses.get(address, address)
+
+    changes: dict[str, Any] = {
+        key: {server: replaced(address) for server, address in record[key].items()}
+        for key in ("servers", "prev_servers")
+        if key in record
+    }
+    if "local_address" in record:
+        changes["local_address"] = replaced(record["local_address"])
+    if "remote_addresses" in record:
+        changes["remote_addresses"] = [replaced(address) for address in record["remote_addresses"]]
+    return changes
+
+
+def _header(text: bytes) -> bytes:
+    return CLUSTER_HEADER + f"{len(text)} {hashlib.sha1(text, usedforsecurity=False).hexdigest()}\n".encode()

@@ -1,0 +1,231 @@
+"""Give this host a new address in its cluster. The caller starts the daemon again.
+
+An ordinary host asks a member to store its address. A member moves its database server, and its daemon stores
+the address as soon as the database has a quorum.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final
+
+from vswitchctl.api.http.tls import PEER_PORT
+from vswitchctl.cluster.known_members import Hints
+from vswitchctl.cluster.members import QUORUM_TIMEOUT, Cluster
+from vswitchctl.cluster.ports import is_absent
+from vswitchctl.cluster.raft_addresses import replace_addresses
+from vswitchctl.cluster.records import ClusterRecord, Contact, Location
+from vswitchctl.drivers.processes.database_file import run_tool
+from vswitchctl.drivers.processes.directory_lock import lock_directory
+from vswitchctl.drivers.processes.intent_server import IntentServer
+from vswitchctl.errors import Conflict, Forbidden, NotFound, Unreachable, UserError
+from vswitchctl.membership import decisions
+from vswitchctl.membership.agent import Agent, possible_contacts
+from vswitchctl.membership.client import request_grant
+from vswitchctl.membership.credentials import Credentials
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
+from vswitchctl.membership.messages import Grant
+from vswitchctl.membership.setup import check_own_address, save_settings
+from vswitchctl.membership.store import RosterStore
+from vswitchctl.model.document.releases import parse_version
+from vswitchctl.settings import Settings
+from vswitchctl.topology.similar_names import suggest_name
+
+RETRY_INTERVAL: Final = 0.5
+
+FIRST_RELEASE: Final = (0, 9, 0)
+"""Older releases neither have the command nor accept the announcement of an address."""
+
+SERVER_ID_DIGITS: Final = 4
+"""`cluster/status` of ovsdb-server shows this many digits of a server's ID."""
+
+
+def parse_ip(text: str) -> IPv4Address | IPv6Address:
+    """Parse the address of a host. Raises UserError."""
+    try:
+        ip = ip_address(text)
+    except ValueError:
+        ip = None
+    if ip is None or ip.is_unspecified or ip.is_multicast or "%" in text:
+        raise UserError(
+            f"'{text}' is not the IP address of a host", "give an address such as 192.0.2.1, without a port"
+        )
+    return ip
+
+
+class AddressChange:
+    """One change of address. `settings` has the new address. All methods may raise VswitchctlError."""
+
+    def __init__(self, settings: Settings, address: str, members: Mapping[str, str]) -> None:
+        """Check the new addresses of this host and of other members, without changing anything."""
+        self._host, self._credentials = settings.host, Credentials(settings.pki_dir)
+        self._role, self._server = DatabaseRole(settings), IntentServer(settings)
+        self._cluster = self._read_record(settings)
+        ip = parse_ip(address)
+        check_own_address(ip, "add the address to a network interface of this host first")
+        self._location = configured_location(settings).moved_to(ip)
+        peer_listen = str(ip) if self._location.peer_port == PEER_PORT else self._location.daemon_address
+        self.settings = settings.model_copy(update={"peer_listen": peer_listen})
+        self._hints: Hints = {name: parse_ip(text) for name, text in members.items()}
+        self._check_members()
+
+    def _read_record(self, settings: Settings) -> ClusterRecord:
+        cluster = self._credentials.saved_record()
+        is_removed = self._credentials.removal_mark.exists()
+        if cluster is None or is_removed or self._role.is_standalone or not settings.peer_listen:
+            raise UserError(
+                "this host belongs to no cluster that the 'cluster' commands manage",
+                "give the address to 'vswitchctl cluster init' or 'vswitchctl cluster join' with --address",
+            )
+        return cluster
+
+    def _check_members(self) -> None:
+        members, ip = self._cluster.members, self._location.ip
+        for name in sorted(self._hints.keys() - members.keys()):
+            raise NotFound(
+                f"the cluster has no member '{name}'", suggest_name(name, members, "the members are")
+            )
+        if self._hints.get(self._host, ip) != ip:
+            raise UserError(f"--member gives this host another address than {ip}", "correct one of the two")
+        owners = {address: name for name, member in members.items() for address in member.location.ips}
+        for name, address in {**self._hints, self._host: ip}.items():
+            if (owner := owners.setdefault(address, name)) != name:
+                raise Conflict(
+                    f"host '{name}' cannot have the address {address}, because member '{owner}' has it",
+                    f"choose another address, or change the address of host '{owner}' first",
+                )
+
+    def run(self, stop_daemon: Callable[[], object]) -> bool:
+        """Make the change. Return False if the other members must run the command too."""
+        if self._role.is_member:
+            return self._move_member(stop_daemon)
+        grant = self._register()
+        save_settings(self.settings)
+        stop_daemon()
+        self._save_hints()
+        Agent(self.settings, lambda: False).install(grant)
+        self._role.become_client(grant.cluster)
+        return True
+
+    def _register(self) -> Grant:
+        """Let a member store the new address, and return a grant with a certificate for that address."""
+        failures: dict[str, str] = {}
+        for name, _, grant in self._ask_members(self._location, failures):
+            if grant.location is not None:
+                self._credentials.check_grant(grant)
+                return grant
+            failures[name] = f"member '{name}' must be upgraded first"
+        raise Unreachable(
+            f"no member has stored the new address: {'; '.join(failures.values())}",
+            "if the members have new addresses too, run the command on the members first, and then name one "
+            "of them here with --member NAME=ADDRESS",
+        )
+
+    def _move_member(self, stop_daemon: Callable[[], object]) -> bool:
+        members = self._cluster.members
+        place = self._role.location().moved_to(self._location.ip).raft
+        failures: dict[str, str] = {}
+        others = [member.location.raft for _, member, _ in self._ask_members(None, failures)]
+        has_majority = 2 * len(others) > len(members)
+        if not has_majority and members.keys() - {self._host} and not self._hints.keys() - {self._host}:
+            raise Unreachable(
+                "; ".join(("the other members have no majority without this host", *failures.values())),
+                "start the other members. If they have new addresses too, run the command on every member, "
+                "and name each other member with --member NAME=ADDRESS",
+            )
+        if self._server.daemon.pid is not None:
+            self._check_other_hosts(has_majority)
+        stop_daemon()
+        if not has_majority:
+            self._rewrite_log(place)
+        elif self._server.address() != place or not self._has_quorum():
+            self._rejoin(place, others)
+        self._save_hints()
+        save_settings(self.settings)
+        return has_majority or len(members) == 1
+
+    def _check_other_hosts(self, has_majority: bool) -> None:
+        """Refuse an address that is taken, and a move that would disconnect hosts which still work."""
+        store = RosterStore(self.settings)
+        roster = store.read()
+        decisions.check_addresses_are_free(roster, self._host, self._location)
+        if has_majority or any(is_absent(str(ip)) for ip in self._role.location().ips):
+            return
+        if outdated := sorted(
+            name
+            for name, version in store.daemon_versions().items()
+            if name in roster.contacts and name != self._host and parse_version(version) < FIRST_RELEASE
+        ):
+            raise Conflict(
+                f"these hosts could not follow this member to a new address: {', '.join(outdated)}",
+                "upgrade these hosts first",
+            )
+
+    def _ask_members(
+        self, location: Location | None, failures: dict[str, str]
+    ) -> Iterator[tuple[str, Contact, Grant]]:
+        """Yield the grant of each other member that has a quorum, and add the errors to `failures`."""
+        skipped, deadline = {self._host}, math.inf
+        for name, member in possible_contacts(self._cluster, self._hints_to_try()):
+            if name in skipped:
+                continue
+            try:
+                # The members may be electing a leader, because this host was their leader.
+                while not (grant := self._ask(member, location)).is_current:
+                    deadline = min(deadline, time.monotonic() + QUORUM_TIMEOUT)
+                    if time.monotonic() > deadline:
+                        raise Unreachable(f"member '{name}' cannot reach a majority of the members")
+                    time.sleep(RETRY_INTERVAL)
+            except Unreachable as error:
+                failures.setdefault(name, error.message)
+            else:
+                skipped.add(name)
+                yield name, member, grant
+
+    def _has_quorum(self) -> bool:
+        return self._server.daemon.pid is not None and self._server.wait(0, "==", {"connected": True})
+
+    def _rejoin(self, place: str, others: list[str]) -> None:
+        """Join the other members with a new database server, and remove the old server."""
+        old_id = run_tool("db-sid", str(self._server.file))[:SERVER_ID_DIGITS]
+        database = Cluster(self.settings)
+        database.join(place, others, replace=True)
+        if any(server.id == old_id and not server.here for server in database.raft_status().members):
+            database.remove(old_id)
+
+    def _rewrite_log(self, place: str) -> None:
+        """Write the new addresses of all members into this member's Raft log."""
+        known, wanted = self._credentials.known_members.hints(), self._hints_to_try()
+        recorded, corrected = {}, {}
+        for name, member in self._cluster.members.items():
+            if name in wanted:
+                new = member.location.moved_to(wanted[name]).raft
+                recorded[member.location.raft] = new
+                if name in known:  # An earlier run of the command may have written a wrong address.
+                    corrected[member.location.moved_to(known[name]).raft] = new
+        with lock_directory(self.settings.run_dir):
+            addresses = {**corrected, **recorded, self._server.address(): place}
+            self._server.down()
+            replace_addresses(self._server.file, addresses)
+
+    def _ask(self, member: Contact, location: Location | None) -> Grant:
+        credentials = self._credentials
+        request = Agent(self.settings, lambda: False).build_request().changed(location=location)
+        identity = credentials.identity_file, credentials.identity_key_file
+        grant = request_grant(member, request, *identity, source_ip=str(self._location.ip))
+        if grant.is_removed:
+            raise Forbidden(
+                "this host was removed from its cluster",
+                f"to join again, run on a member: vswitchctl cluster invite {self._host}",
+            )
+        return grant
+
+    def _hints_to_try(self) -> Hints:
+        return {**self._credentials.known_members.hints(), **self._hints}
+
+    def _save_hints(self) -> None:
+        own = {self._host: self._location.ip} if self._role.is_member else {}
+        self._credentials.known_members.save_hints({**self._hints_to_try(), **own})
