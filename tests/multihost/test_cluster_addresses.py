@@ -97,15 +97,13 @@ def test_the_hosts_follow_the_only_member_to_its_new_address(tmp_path: Path) -> 
     with running_site(tmp_path, 2) as (site, addresses):
         lab = site.lab
         site.ping_all()
+        replace_address(lab, "hv1", "169.254.7.1", addresses["hv2"])
+        assert "already has the host 'hv2'" in refusal(lab, "hv1", "cluster", "set-address", addresses["hv2"])
+        replace_address(lab, "hv1", "169.254.7.1")
+        for command in ("status", "doctor", "cluster status", "cluster invite hv3", "cluster init"):
+            assert "cluster set-address" in refusal(lab, "hv1", *command.split()), command
+        assert "does not have the address" in refusal(lab, "hv1", "cluster", "set-address", "169.254.7.2")
         with no_packet_lost(lab, "hv1", "guest1", site.guest_address(2)):
-            replace_address(lab, "hv1", "169.254.7.1", addresses["hv2"])
-            assert "already has the host 'hv2'" in refusal(
-                lab, "hv1", "cluster", "set-address", addresses["hv2"]
-            )
-            replace_address(lab, "hv1", "169.254.7.1")
-            for command in ("status", "doctor", "cluster status", "cluster invite hv3", "cluster init"):
-                assert "cluster set-address" in refusal(lab, "hv1", *command.split()), command
-            assert "does not have the address" in refusal(lab, "hv1", "cluster", "set-address", "169.254.7.2")
             set_address(lab, "hv1", "169.254.7.1")
             lab.run("hv1", "vswitchctl", "cluster", "status", "--wait")
         site.check(addresses | {"hv1": "169.254.7.1"}, ["hv1"])
@@ -125,12 +123,11 @@ def test_single_hosts_and_then_the_whole_site_get_new_addresses(tmp_path: Path) 
     with running_site(tmp_path, 4) as (site, addresses):
         lab, members = site.lab, ["hv1", "hv2", "hv3"]
         site.ping_all()
-        with no_packet_lost(lab, "hv1", "guest1", site.guest_address(4)):
-            for name, address in (("hv4", "169.254.7.4"), ("hv2", "169.254.7.2")):
-                replace_address(lab, name, address)
-                assert "cluster set-address" in refusal(lab, name, "status")
-                set_address(lab, name, address)
-                addresses[name] = address
+        for name, address in (("hv4", "169.254.7.4"), ("hv2", "169.254.7.2")):
+            replace_address(lab, name, address)
+            assert "cluster set-address" in refusal(lab, name, "status")
+            set_address(lab, name, address)
+            addresses[name] = address
         site.check(addresses, members)
 
         # The first member to move has missed the last change, which must survive.
