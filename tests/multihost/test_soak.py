@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.support.soak import address_scenarios  # noqa: F401  It registers steps.
 from tests.support.soak.driver import run_soak
 from tests.support.soak.journal import Journal
 from tests.support.soak.options import chosen_seeds, chosen_steps

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
@@ -136,7 +137,8 @@ class AddressChange:
                 "start the other members. If they have new addresses too, run the command on every member, "
                 "and name each other member with --member NAME=ADDRESS",
             )
-        if self._server.daemon.pid is not None:
+        # A server without a quorum may not reply to queries. The daemon checks the address again later.
+        with suppress(Unreachable):
             self._check_other_hosts(has_majority)
         stop_daemon()
         if not has_majority:

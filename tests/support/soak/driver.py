@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.support.lab.labs import Lab
 from tests.support.soak import (  # noqa: F401  They register steps.
+    address_scenarios,
     database_scenarios,
     faults,
     operations,
