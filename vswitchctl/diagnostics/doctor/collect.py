@@ -165,18 +165,19 @@ class Doctor:
         return tuple(findings)
 
     def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
-        with self._loop.paused():
-            return (
-                {bridge: self._count_foreign_flows(bridge) for bridge in ovs.owned.bridges},
-                {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
-            )
+        return (
+            {bridge: self._count_foreign_flows(bridge) for bridge in ovs.owned.bridges},
+            {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
+        )
 
     def _count_foreign_flows(self, bridge: str) -> int:
         """Count the flows that other programs added to a bridge.
 
-        Tables with learned flows are read from the switch, because their cached copy may be outdated.
+        Tables with learned flows are read from the switch, because their cached copy may be outdated. The
+        loop keeps running during that dump, so that a periodic check cannot delay a migration's switch-over.
         """
-        foreign = self._loop.flows(bridge).foreign
+        with self._loop.paused():
+            foreign = tuple(self._loop.flows(bridge).foreign)
         learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
         return sum(table_id(key) not in LEARNED_IDS for key in foreign) + sum(
             not is_ours(cookie(flow.value)) for flow in learned
