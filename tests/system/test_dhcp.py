@@ -120,7 +120,8 @@ def test_ipv6_has_its_address_by_dhcp_and_its_router_by_advertisement(two: Stack
     pidfile, leases = tmp_path / "pid", tmp_path / "leases"
     files = ("-sf", str(program), "-pf", str(pidfile), "-lf", str(leases))
     run("ip", "netns", "exec", "red1", "dhclient", "-6", "-1", *files, "eth0")
-    kill(int(pidfile.read_text()))
+    # dhclient writes the file only after its parent process has ended.
+    kill(int(until(lambda: pidfile.exists() and pidfile.read_text(), "dhclient has written its pid")))
     assert "new_ip6_address=fd00:1::11" in said.read_text()
     assert "new_dhcp6_name_servers=fd00:1::1" in said.read_text()
     until(lambda: "proto ra" in run("ip", "-n", "red1", "-6", "route", "show", "default"), "a default route")
