@@ -200,6 +200,7 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
     cluster has no majority.
     """
     from vswitchctl.cluster.faults import faults
+    from vswitchctl.cluster.ports import find_listening_servers
 
     view = _cluster(ctx).status()
     if json:
@@ -208,7 +209,8 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
         print_text(_format_summary(view))
         if view.members:
             print_table(COLUMNS, (_member_row(member) for member in view.members))
-        for fault in faults(view):
+        listening = find_listening_servers(member.address for member in view.members if not member.reachable)
+        for fault in faults(view, listening):
             print_fault = error_line if fault.level == "error" else warning_line
             print_fault(f"{fault.found}; {fault.remedy}")
         if view.kind != "file":
