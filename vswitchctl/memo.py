@@ -1,13 +1,40 @@
-"""Cache a function's last result, and reuse it while the arguments are the same Python objects."""
+"""Cache the results of pure functions, either by the identity or by the value of their arguments."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import lru_cache
 from operator import is_
 from threading import RLock
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+if TYPE_CHECKING:
+    from functools import _lru_cache_wrapper
 
 T = TypeVar("T")
+
+_function_caches: list[_lru_cache_wrapper[Any]] = []
+
+
+def function_cache(maxsize: int) -> Callable[[Callable[..., T]], _lru_cache_wrapper[T]]:
+    """Return a decorator like `lru_cache` for a module's function. `clear_function_caches` empties it."""
+
+    def decorate(function: Callable[..., T]) -> _lru_cache_wrapper[T]:
+        cached = lru_cache(maxsize)(function)
+        _function_caches.append(cached)
+        return cached
+
+    return decorate
+
+
+def clear_function_caches() -> None:
+    """Forget the results of all functions that use `function_cache`.
+
+    These caches are large enough for the largest site, and their keys contain names, addresses and port
+    numbers. On a small site, they would otherwise keep filling with deleted entities for years.
+    """
+    for cached in _function_caches:
+        cached.cache_clear()
 
 
 class Latest(Generic[T]):

@@ -20,12 +20,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 
 from openflow_apps.acl.directions import FROM, TO
 from openflow_apps.acl.gateway_ping import echo_reply_flows
 from openflow_apps.conntrack.transferred_connections import renewing
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Latest, function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, Switch
@@ -43,7 +42,7 @@ def _cached_rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry
     return _rule_cache(rule.owner, rule.position, number)(rule, number, audited)
 
 
-@lru_cache(maxsize=16384)
+@function_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
     """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes."""
     return Latest(lambda rule, *inputs: tuple((TO if rule.inbound else FROM).rule(rule, *inputs)))

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from functools import lru_cache
 from itertools import product
 from typing import NamedTuple, cast
 
 from openflow_apps.acl.unfiltered import LINK_LOCAL
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry
 from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, AclRule
 from vswitchctl.pipeline import fields as f
@@ -216,7 +216,7 @@ class _RuleFlowBuilder:
         return template.each(self._cookie, terms.field.name, terms.values, **values)
 
 
-@lru_cache(maxsize=MAX_CACHED_TEMPLATES)
+@function_cache(maxsize=MAX_CACHED_TEMPLATES)
 def _cached_template(
     table: Table,
     match: tuple[tuple[Field | Bits, MatchValue], ...],

@@ -9,11 +9,11 @@ Endpoints can neither receive nor forge probes.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import lru_cache
 from typing import Final
 
 from openflow_apps.lan.loop_probe import LOOPBACK
 from vswitchctl import frames
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import VlanResponder
 from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field
@@ -80,7 +80,7 @@ def request(port: int, vid: int | None, station: int, peer_station: int, token: 
     return PacketOut((frame + token).ljust(64, b"\0"), actions)
 
 
-@lru_cache(maxsize=512)
+@function_cache(maxsize=512)
 def _build_request(port: int, vid: int | None, station: int, peer_station: int) -> tuple[bytes, bytes]:
     """Return the Ethernet frame of a probe, without the token, and the OpenFlow actions that send it.
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 
 from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from openflow_apps.port_security.refused_macs import record_refused_mac
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
@@ -225,7 +225,7 @@ Most endpoints have one IPv4 and one IPv6 address, and therefore share one cache
 """
 
 
-@lru_cache(maxsize=MAX_CACHED_TEMPLATES)
+@function_cache(maxsize=MAX_CACHED_TEMPLATES)
 def _source_templates(
     by_address: bool,
     dhcp_server: bool,

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache
 
 from openflow_apps.switching.ports import bond_flows, port_flows, underlay_flows
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
@@ -180,7 +181,7 @@ def _table_after_flood(port: SwitchPort) -> Table:
     return QOS_TO if port.limits is not None and port.limits.limits_to else OUTPUT
 
 
-@lru_cache(maxsize=MAX_CACHED_FLOOD_ACTIONS)
+@function_cache(maxsize=MAX_CACHED_FLOOD_ACTIONS)
 def _flood_action(port: int, by: Table, limited: bool) -> Action:
     """Return the action that sends a copy of a flooded frame to one port.
 

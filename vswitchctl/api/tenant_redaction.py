@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Set
-from functools import lru_cache
 from typing import Any, Final, TypeVar
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.views.common import View
 
 PLACEHOLDER: Final = "(outside)"
@@ -20,7 +20,7 @@ def redact(view: V, names: Set[str]) -> V:
     return redacted
 
 
-@lru_cache(maxsize=256)
+@function_cache(maxsize=256)
 def _pattern(names: frozenset[str]) -> re.Pattern[str]:
     words = "|".join(map(re.escape, names))  # Two hyphens separate the ends in the name of a link.
     return re.compile(rf"(?:(?<=--)|(?<![\w.-]))(?:{words})(?:(?=--)|(?![\w-]|\.\w))")

@@ -10,12 +10,11 @@ from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from vswitchctl.compiler.cache import Cache, SameObjects, Step, Value, step
 from vswitchctl.compiler.feature_hooks import Collected
 from vswitchctl.compiler.flows import FlowCompiler
-from vswitchctl.compiler.function_caches import COMPILATIONS_PER_CLEARING, clear_function_caches
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.compiler.inputs import (
     APPS,
@@ -33,6 +32,7 @@ from vswitchctl.compiler.switch_ports import pending_ports
 from vswitchctl.compiler.wiring import host_wiring, ovs_state
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.errors import InternalError
+from vswitchctl.memo import clear_function_caches
 from vswitchctl.model.meter import Meter
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import (
@@ -51,6 +51,9 @@ from vswitchctl.topology.layout_and_policy import LayoutSplitter
 
 T = TypeVar("T")
 State = TypeVar("State", NetlinkState, OvsState)
+
+COMPILATIONS_PER_CLEARING: Final = 1000
+"""The function caches are emptied at this interval. The next compilation is slower, because it fills them."""
 
 
 def compile_topology(

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
 from vswitchctl.compiler.inputs import LAYOUT, node_index
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.node_index import Member, NodeIndex
 from vswitchctl.model.document.vlan_interfaces import nic_of
@@ -43,7 +43,7 @@ class Range(NamedTuple):
 _BITS = {4: 32, 6: 128}
 
 
-@lru_cache(maxsize=1 << 16)
+@function_cache(maxsize=1 << 16)
 def address_range(text: str) -> Range:
     """Parse a subnet such as '10.1.0.0/24' into a numeric prefix."""
     address, _, length = text.partition("/")

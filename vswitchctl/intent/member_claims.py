@@ -17,7 +17,6 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import lru_cache
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -33,6 +32,7 @@ from vswitchctl.intent.member_notes import (
     lock_subjects,
     veto_note,
 )
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.members import Member, RefusedClaim, node_name
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Interface, Vm
@@ -269,7 +269,7 @@ def _impersonation_error(row: Member, local_nics: Mapping[tuple[str, str], Membe
     )
 
 
-@lru_cache(maxsize=65536)
+@function_cache(maxsize=65536)
 def _validation_error(row: Member) -> str:
     """Return why a row is invalid, or '' if it is valid. A daemon never writes an invalid row."""
     addresses = tuple(row.ip.split())

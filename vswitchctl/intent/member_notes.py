@@ -19,12 +19,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from uuid import UUID, uuid5
 
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import CLUSTER
 
@@ -190,6 +190,6 @@ def read_notes(tables: Any) -> Mapping[str, Notes]:
     return {topology: Notes(topology_notes) for topology, topology_notes in notes.items()}
 
 
-@lru_cache(maxsize=65536)
+@function_cache(maxsize=65536)
 def _lock_id(text: str) -> UUID:
     return uuid5(_LOCK_NAMESPACE, text)

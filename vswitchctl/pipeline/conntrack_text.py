@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import Connection, Ends, canonical_address
 
 _ATTRIBUTES = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
@@ -82,7 +82,7 @@ def parse_connection(line: str) -> Connection:
     return Connection(match[1], _parse_tuple(match[2]), _parse_tuple(match[3]), *_parse_attributes(match[4]))
 
 
-@lru_cache(maxsize=1024)
+@function_cache(maxsize=1024)
 def _parse_attributes(text: str) -> _Attributes:
     if not _PAIRS.fullmatch(text):
         raise ValueError(f"cannot parse the end of a conntrack entry: {text[:200]!r}")

@@ -11,11 +11,11 @@ Inserting an ACL rule does not renumber the rules after it. See `intent/rule_pla
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 from hashlib import blake2b
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.state.intent import Places, rule_sequence_numbers
@@ -61,7 +61,7 @@ def _hash_owner(owner: Owner) -> int:
     return MAGIC | int.from_bytes(digest, "big") << RULE_BITS
 
 
-_cached_owner_hash = lru_cache(maxsize=65536)(_hash_owner)
+_cached_owner_hash = function_cache(maxsize=65536)(_hash_owner)
 """Hash a topology object's name into a flow cookie, and cache the result.
 
 To keep the cache small, use the uncached `_hash_owner` for objects that have no flows.

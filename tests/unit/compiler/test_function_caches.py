@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from openflow_apps.acl.app import _rule_cache
-from vswitchctl.compiler.compile import Compiler
-from vswitchctl.compiler.function_caches import COMPILATIONS_PER_CLEARING
+from vswitchctl.compiler.compile import COMPILATIONS_PER_CLEARING, Compiler
 from vswitchctl.model.state import Facts, Owner
 from vswitchctl.model.state.resources import parse_owner
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import ENDED, Connection, Ends, Translated, protocol_number
 from vswitchctl.pipeline.layout import Part, Var, number
 
@@ -121,6 +121,6 @@ def _shape(connection: Connection) -> Shape:
     return Shape(connection.protocol, version, bool(connection.labels), connection.translated)
 
 
-@lru_cache(maxsize=65536)
+@function_cache(maxsize=65536)
 def _address_to_int(address: str) -> int:
     return int.from_bytes(inet_pton(AF_INET6 if ":" in address else AF_INET, address), "big")

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from functools import lru_cache
 from struct import pack
 from typing import NamedTuple
 
@@ -28,6 +27,7 @@ from vswitchctl.drivers.conntrack.bulk_packing import (
     slot,
     tuple_columns,
 )
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import CARRIED, Connection
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, nat, set_field, size
@@ -84,7 +84,7 @@ def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeho
     return Packets(actions, list(layout.many(list(columns.values()), len(members))))
 
 
-@lru_cache(maxsize=64)
+@function_cache(maxsize=64)
 def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
     """Build a template for an OpenFlow packet-out that creates a conntrack entry.
 

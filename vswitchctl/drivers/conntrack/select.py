@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from functools import lru_cache
 from types import MappingProxyType
 from typing import Literal, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.compiler.gc_pause import without_collecting
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
 
@@ -143,7 +143,7 @@ def _key(connection: Connection) -> tuple[object, ...]:
     return connection[:3]
 
 
-@lru_cache(maxsize=1024)
+@function_cache(maxsize=1024)
 def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
     """Decide whether a migration should copy a connection to the destination host.
 

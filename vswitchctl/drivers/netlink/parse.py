@@ -13,7 +13,6 @@ import struct
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 from ipaddress import ip_address
 
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP
@@ -44,6 +43,7 @@ from vswitchctl.drivers.netlink.message import (
     TC_H_INGRESS,
     UNFINISHED,
 )
+from vswitchctl.memo import function_cache
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
 
 CREATED_KINDS = ("veth", "bridge")
@@ -220,7 +220,7 @@ def parse_address(body: bytes) -> Address:
     return Address(index, f"{_format_address(packed)}/{length}", scope, protocol[0] if protocol else None)
 
 
-@lru_cache(maxsize=16384)
+@function_cache(maxsize=16384)
 def _format_address(packed: bytes) -> str:
     """Format a packed IP address as text.
 

@@ -10,11 +10,11 @@ from array import array
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from struct import Struct
 from threading import Lock
 from typing import Any
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, MASK
 
@@ -186,7 +186,7 @@ _LENGTH_BYTES = (0, 1, 50, 51)
 """In ofp_flow_stats, bytes 0 and 1 hold the record length, and bytes 50 and 51 the match length."""
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _record_format(length: int, match: int) -> Struct:
     """Return the `struct` format for an ofp_flow_stats record (OpenFlow 1.4.1 section 7.3.5.2).
 

@@ -10,7 +10,6 @@ from array import array
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from functools import lru_cache
 from itertools import chain, islice
 from struct import pack, unpack_from
 from sys import byteorder
@@ -31,6 +30,7 @@ from vswitchctl.drivers.openflow.wire import (
     bundle_control,
 )
 from vswitchctl.errors import ApplyError
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
@@ -208,7 +208,7 @@ def _fill_each(buffer: bytearray, source: bytes, count: int, span: _Span) -> Non
         buffer[to : to + span.length] = source[start : start + span.length]
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
     return _FlowMod(key_length, value_length)
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import logging
 import marshal
 from collections.abc import Collection, Container, Iterable, Mapping
-from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
@@ -20,6 +19,7 @@ from ovs.db.data import Atom, Datum
 from ovs.db.types import BooleanType, IntegerType, StringType, UuidType
 
 from vswitchctl.drivers.ovsidl.uuid_set import UuidSet
+from vswitchctl.memo import function_cache
 
 LOG = logging.getLogger(__name__)
 
@@ -268,7 +268,7 @@ def _to_json(value: Any) -> Any:
 
 
 # Cache the results, because adding one UUID to a large set requires converting the whole set again.
-@lru_cache(maxsize=1 << 14)
+@function_cache(maxsize=1 << 14)
 def _uuid_to_json(number: int) -> tuple[str, str]:
     return "uuid", str(UUID(int=number))
 

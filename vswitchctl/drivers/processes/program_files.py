@@ -12,10 +12,10 @@ import re
 import subprocess
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.memo import function_cache
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.time_scale import scaled
 
@@ -71,7 +71,7 @@ def _files(program: str) -> tuple[str, ...]:
     return program, *_libraries(program, _stamp(program))
 
 
-@lru_cache(maxsize=8)
+@function_cache(maxsize=8)
 def _libraries(program: str, _version: str) -> tuple[str, ...]:
     """Ask the dynamic linker for the libraries of a program, as ldd does (ld.so(8))."""
     listing = program_output(program, "--version", LD_TRACE_LOADED_OBJECTS="1")

@@ -6,12 +6,13 @@ Probes must not trigger address conflict detection or overwrite a VM's neighbour
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface
 from typing import Any, Final
 
 from os_ken.lib.packet import arp, ethernet, icmpv6, in_proto, ipv6, packet, vlan
 from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IPV6
+
+from vswitchctl.memo import function_cache
 
 PROBE_MAC: Final = "02:76:73:68:6c:74"
 """The source MAC address of all probes, a locally administered address that spells 'vshlt' in ASCII."""
@@ -30,7 +31,7 @@ MAX_SEARCH_PREFIX: Final = 24
 _ARP_TARGET: Final = slice(-4, None)
 
 
-@lru_cache(maxsize=8192)
+@function_cache(maxsize=8192)
 def unicast_probe(mac: str, tag: int, address: str) -> bytes:
     """Return an ARP probe or neighbour solicitation that tests whether a VM's NIC has an address.
 
@@ -48,7 +49,7 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
     return _solicitation(mac, tag, mac, str(target), str(target))
 
 
-@lru_cache(maxsize=1024)
+@function_cache(maxsize=1024)
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
     """Return broadcast or multicast probes, which reach a NIC even if its MAC address has changed.
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache
 from ipaddress import ip_network
 from typing import Final
 
 from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_policy_notes
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Latest, function_cache
 from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
 from vswitchctl.model.topology import (
     Group,
@@ -197,7 +196,7 @@ def check_interface_acls(subject: Subject, placed: PlacedInterface, path: Path) 
     yield from _check_stateless_first(subject, placed, path)
 
 
-@lru_cache(maxsize=MAX_CACHED_TOPOLOGIES)
+@function_cache(maxsize=MAX_CACHED_TOPOLOGIES)
 def _interface_cache(topology_name: str) -> Latest[tuple[PlacedInterface, ...]]:
     """Return the cache that lists a topology's interfaces with ACLs.
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from operator import itemgetter
 from typing import Final
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
@@ -86,7 +86,7 @@ def services(rule: Rule) -> Ranges:
     return _services(rule.protocol, rule.ports, rule.icmp_type, rule.stateful)
 
 
-@lru_cache(maxsize=1024)
+@function_cache(maxsize=1024)
 def _services(
     protocol: int | str, ports: tuple[int | str, ...], icmp_type: int | None, stateful: bool
 ) -> Ranges:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Bridge, Interface, Topology
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
@@ -23,7 +23,7 @@ ADD_TUNNEL = (
     "bridge of the mirrored interface"
 )
 
-_cached_paths = lru_cache(maxsize=2 * MAX_SENSORS)(compute_paths)
+_cached_paths = function_cache(maxsize=2 * MAX_SENSORS)(compute_paths)
 
 
 class Sensor(NamedTuple):

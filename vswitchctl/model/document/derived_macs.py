@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from functools import lru_cache
+
+from vswitchctl.memo import function_cache
 
 DERIVED = "02:"
 """The first byte of all generated MAC addresses.
@@ -12,7 +13,7 @@ The value 02 marks an address as locally administered and unicast (IEEE 802c).
 """
 
 
-@lru_cache(maxsize=1 << 16)
+@function_cache(maxsize=1 << 16)
 def derived_mac(topology: str, end: str) -> str:
     """Return a stable MAC address that is derived from the names of a topology and an endpoint."""
     digest = hashlib.blake2b(f"{topology}/{end}".encode(), digest_size=5).digest()

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import re
-from functools import lru_cache
 from typing import Final
+
+from vswitchctl.memo import function_cache
 
 IFNAME_MAX: Final = 15
 """The maximum length of a Linux device name (IFNAMSIZ - 1 in linux/if.h)."""
 
 
-@lru_cache(maxsize=1 << 16)
+@function_cache(maxsize=1 << 16)
 def device_name(topology: str, text: str, peer: str) -> str:
     """Build a stable device name of at most 15 characters from the start of `text` and a hash."""
     digest = hashlib.blake2b(f"{topology}/{text}/{peer}".encode(), digest_size=4).hexdigest()[:6]

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
 from ipaddress import ip_address
 from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, Field
 
+from vswitchctl.memo import function_cache
 
-@lru_cache(maxsize=65536)
+
+@function_cache(maxsize=65536)
 def canonical_address(text: str) -> str:
     """Return an IP address in canonical form. An invalid address or a zone ID raises ValueError."""
     if "%" in text:

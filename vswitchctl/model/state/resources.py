@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import VmFacts
@@ -45,7 +45,7 @@ def whole_topology(name: str) -> Owner:
     return Owner(name, "topology")
 
 
-@lru_cache(maxsize=65536)
+@function_cache(maxsize=65536)
 def parse_owner(text: str) -> Owner | None:
     """Split a text such as 'lab/nodes/web1' into topology and object. Return None if it is invalid."""
     topology, slash, entity = text.removeprefix(OWNER_PREFIX).partition("/")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 from ipaddress import ip_network
 from itertools import accumulate
 from typing import NamedTuple
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.address_ranges import bounds
 
 
@@ -28,7 +28,7 @@ class Span(NamedTuple):
         return self.version == other.version and self.first <= other.first and other.last <= self.last
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _parse_span(text: str) -> Span:
     if "/" in text:
         subnet = ip_network(text, strict=False)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_network
+
+from vswitchctl.memo import function_cache
 
 
 class SubnetIndex:
@@ -31,7 +32,7 @@ class SubnetIndex:
         return None if position is None else self.subnets[position]
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def index_subnets(subnets: tuple[str, ...]) -> SubnetIndex:
     """Return a cached lookup table that finds which of the subnets contains an IP address."""
     return SubnetIndex(map(ip_network, subnets))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator
-from functools import lru_cache
 from itertools import pairwise
 
+from vswitchctl.memo import function_cache
 from vswitchctl.model.document.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
@@ -34,7 +34,7 @@ IPv4 addresses: ::ffff:127.0.0.1 is a loopback address, for example.
 """
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _network(text: str) -> AnyNetwork:
     return ipaddress.ip_network(text)
 
@@ -138,7 +138,7 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
     return True
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _parse_ordinary_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
     """Convert subnets to integer tuples (IP version, network address, host mask) for fast lookups.
 
@@ -273,7 +273,7 @@ def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -
     )
 
 
-@lru_cache(maxsize=16)
+@function_cache(maxsize=16)
 def _on_link_versions(addresses: tuple[str, ...]) -> frozenset[int]:
     """Return the IP versions (4 or 6) of the addresses, ignoring /32 and /128 host addresses."""
     parsed = map(ipaddress.ip_interface, addresses)

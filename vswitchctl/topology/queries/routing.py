@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
 from ipaddress import (
     IPv4Address,
     IPv4Interface,
@@ -17,7 +16,7 @@ from ipaddress import (
     ip_network,
 )
 
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Latest, function_cache
 from vswitchctl.model.topology import (
     Interface,
     Namespace,
@@ -32,7 +31,7 @@ AnyAddress = IPv4Address | IPv6Address
 AnyNetwork = IPv4Network | IPv6Network
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _subnet(text: str) -> AnyNetwork:
     return ip_network(text)
 
@@ -94,7 +93,7 @@ def routed_subnets(network: Network) -> Mapping[AnyNetwork, AnyAddress]:
     return _index_gateways(network.subnets, network.gateway)[0]
 
 
-@lru_cache(maxsize=4096)
+@function_cache(maxsize=4096)
 def _index_gateways(
     subnets: tuple[str, ...], gateways: tuple[str, ...]
 ) -> tuple[Mapping[AnyNetwork, AnyAddress], SubnetIndex]:
