@@ -92,6 +92,11 @@ OF_NOTHING = {
     "created the WireGuard key %s",
     "the file %s is damaged, and will be restored from the database",
     "cannot set up the encrypted tunnels: %s",
+    "this host runs as '%s', and has given up the name '%s'",
+    "this host keeps the name '%s', although the system's host name is '%s'. To change the name, set 'host' "
+    "in the settings",
+    "after the change of this host's name: %s",
+    "cannot save the name of this host in %s: %s. Do not change the system's host name for now",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

@@ -79,7 +79,7 @@ def _take_over(settings: Settings, rows: Rows, former: set[str], name: str) -> N
     transact(IntentServer(settings).remote, DATABASE, operations)
     LOG.info("this host runs as '%s', and has given up the name '%s'", name, "' and '".join(sorted(former)))
     for problem in adoption.problems:
-        LOG.warning("%s", problem)
+        LOG.warning("after the change of this host's name: %s", problem)
 
 
 class NameKeeper(Watcher):
