@@ -21,10 +21,10 @@ ECHO = {8: 0, 128: 129}
 """Echo request -> echo reply, of ICMP and ICMPv6."""
 UNREACHABLE = {4: (1, 3), 6: (58, 1)}
 """IP version -> protocol and type of the ICMP error that says so."""
+MLD, DISCOVERY = {130, 131, 132, 143}, {133, 134, 135, 136}
+"""The ICMPv6 types that need no rule as long as they stay on the local link."""
 ALONE = {1: {9, 10, 17, 18}, 58: {139, 140}}
 """ICMP that is in no connection."""
-LINK = {130, 131, 132, 133, 134, 135, 136, 143}
-"""ICMPv6 that finds out who is there."""
 
 NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132, "icmp": 1, "icmpv6": 58}
 ROUTERS_SAY = (134, 137)
@@ -53,6 +53,17 @@ class Packet:
     @property
     def version(self) -> int:
         return ip_address(self.src).version
+
+    @property
+    def is_discovery(self) -> bool:
+        return not self.arp and self.protocol == 58 and self.icmp_type in DISCOVERY
+
+    @property
+    def is_exempt(self) -> bool:
+        """Check for ARP, for neighbour discovery, and for MLD to an address of the local link."""
+        if not self.arp and self.protocol == 58 and self.icmp_type in MLD:
+            return ip_address(self.dst).is_link_local or ip_address(self.dst).is_multicast
+        return self.arp or self.is_discovery
 
     @property
     def is_answer(self) -> bool:
@@ -184,7 +195,7 @@ class Reference:
         if not self._is_routed(end, packet):
             return [(to, packet) for _, to in self._steps(end, packet) if to not in self.topology.nodes]
         router = next(r for r in self.topology.routers.values() if network in r.networks)
-        if not packet.dst or packet.arp:
+        if not packet.dst or packet.arp or packet.is_discovery:
             return []
         if any(packet.dst in self.topology.networks[name].gateway for name in router.networks):
             return [(end, answer(packet))] if packet.protocol and packet.icmp_type in ECHO else []
@@ -281,8 +292,7 @@ class Reference:
 
     def _ruling(self, end: str, packet: Packet, direction: str) -> str:
         """'allow', 'deny' or 'reject': by a stateless rule, by the connection it belongs to, or by a rule."""
-        neighbours = packet.arp or (packet.protocol == 58 and packet.icmp_type in LINK)
-        if neighbours or not self.topology.endpoints()[end].acls:
+        if packet.is_exempt or not self.topology.endpoints()[end].acls:
             return "allow"
         rules = self._rules(end, direction)
         if packet.protocol is None:
@@ -295,6 +305,8 @@ class Reference:
             packet.protocol or 0, ()
         ):
             return ruling
+        if packet.protocol == 58 and packet.icmp_type in MLD:  # Conntrack calls it invalid.
+            return "deny" if rules else "allow"
         if answered is not None:
             return "allow" if answered.open else "deny"
         again = packet.key in known
