@@ -59,9 +59,13 @@ class Packet:
         return not self.arp and self.protocol == 58 and self.icmp_type in DISCOVERY
 
     @property
+    def is_mld(self) -> bool:
+        return not self.arp and self.protocol == 58 and self.icmp_type in MLD
+
+    @property
     def is_exempt(self) -> bool:
         """Check for ARP, for neighbour discovery, and for MLD to an address of the local link."""
-        if not self.arp and self.protocol == 58 and self.icmp_type in MLD:
+        if self.is_mld:
             return ip_address(self.dst).is_link_local or ip_address(self.dst).is_multicast
         return self.arp or self.is_discovery
 
@@ -305,12 +309,11 @@ class Reference:
             packet.protocol or 0, ()
         ):
             return ruling
-        if packet.protocol == 58 and packet.icmp_type in MLD:  # Conntrack calls it invalid.
-            return "deny" if rules else "allow"
         if answered is not None:
             return "allow" if answered.open else "deny"
         again = packet.key in known
-        if packet.is_answer and not (again and packet.protocol == 6):  # to nothing that is known
+        # Conntrack marks MLD as invalid, and also an answer to nothing that it knows.
+        if packet.is_mld or (packet.is_answer and not (again and packet.protocol == 6)):
             return "deny" if rules else "allow"
         if again:
             known[packet.key].open = ruling == "allow"
