@@ -1,7 +1,7 @@
 """Measure whether the daemon or its database keeps growing during many edits of a small topology.
 
 One lab host applies the random edits of the soak test to real namespaces, and each edit waits until the host
-is in sync. The topology stays small, but its names keep changing, as those of a real site do: a node never
+is in sync. The topology stays small, but it keeps getting new names, like a real site: a node never
 gets the name of an earlier node, and the tenant with all its entities is renamed after every 100 edits. At
 that time, a second topology with a new name is also created and destroyed.
 

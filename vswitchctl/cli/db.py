@@ -263,7 +263,7 @@ def restore(
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Replace the topologies, the tokens and the history with those of a backup.
+    """Restore the topologies, the tokens and the history from a backup, and discard the current data.
 
     All hosts then change their networks to match the restored topologies. The address of each joined VM is
     reserved until the VM comes back, on any host. The command first says what it cannot bring back, and asks

@@ -81,7 +81,7 @@ def without_conflicts(nics: Iterable[AddressedNic]) -> list[AddressedNic]:
 
 
 class AddressPlan(NamedTuple):
-    """What a restore does about the addresses of joined NICs.
+    """The effects of a restore on the addresses of joined NICs.
 
     - `reserved` are all reservations after the restore.
     - `renumbered` pairs each existing NIC that gets its former address back with its entry in the backup.

@@ -1,8 +1,8 @@
 """Restore a backup into the running database of a standalone host or a cluster.
 
-A backup has two kinds of rows. What users have stored, such as topologies and tokens, replaces the contents
-of the database. What hosts have reported describes the hosts of that time, so today's reports stay instead.
-Of the old reports, only the addresses of the joined VMs and the places of migrated nodes are brought back.
+A backup holds the users' data, such as topologies and tokens, and the reports of the hosts. The users' data
+replaces the contents of the database. The old reports describe the hosts of that time, so the restore keeps
+today's reports, and brings back only the addresses of joined VMs and the places of migrated nodes.
 """
 
 from __future__ import annotations

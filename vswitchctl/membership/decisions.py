@@ -1,4 +1,4 @@
-"""Decide which hosts are members, where they are, and when a CA rotation continues, without any I/O."""
+"""Choose the members, change the addresses of hosts, and advance a CA rotation, without any I/O."""
 
 from __future__ import annotations
 

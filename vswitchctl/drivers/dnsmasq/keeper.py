@@ -57,7 +57,7 @@ class Keeper:
         await asyncio.gather(self._follow_instances(), self._follow_updates())
 
     async def _follow_updates(self) -> None:
-        """Restart each dnsmasq whose program was updated. A thread does that, so DNS relaying goes on."""
+        """Restart each dnsmasq whose program was updated. Use a thread, so that the DNS relay continues."""
         while True:
             await asyncio.sleep(UPDATE_CHECK_INTERVAL)
             await asyncio.to_thread(self._restart_updated_instances)

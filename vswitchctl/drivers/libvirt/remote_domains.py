@@ -18,7 +18,9 @@ CONNECT_TIMEOUT: Final = scaled(1.2)
 
 
 def find_departed_domains(address: str, domains: Collection[str]) -> set[str]:
-    """Return those of the names and UUIDs in `domains` that libvirt at this IP address does not run.
+    """Ask libvirt at this IP address about each domain, by name or UUID, and return the absent domains.
+
+    A domain counts as absent if it is undefined, shut off, or only serves the pages of a post-copy migration.
 
     The connection uses TLS, unless this host's own libvirt accepts only plain TCP. There is no fallback,
     because an attacker could force it by blocking the TLS port. The call can block for minutes if libvirt

@@ -28,7 +28,7 @@ class StoppedDaemons:
         self._calls: dict[str, Future[set[str]]] = {}
 
     def find_departed(self, host: str, domains: Collection[str]) -> set[str]:
-        """Return those of the domains that certainly do not run on `host`. Raises Unreachable."""
+        """Return each of the given domains that certainly does not run on `host`. Raises Unreachable."""
         if self._has_several_libvirts:
             raise Unreachable("the hosts have several libvirt daemons, and only one of them can be asked")
         registration = self._peers.registered().get(host)
