@@ -75,6 +75,25 @@ def test_a_member_that_could_not_store_its_vote_is_restarted(three: list[Host]) 
     assert said(third) == ""
 
 
+def test_a_leader_that_could_not_store_a_change_is_restarted() -> None:
+    with hosts(1) as (only,), small_disk(only.settings.state_dir, SIZE):
+        try:
+            unite(only)
+            with contextlib.closing(Client(only.remote, host="hv1")) as client:
+                client.write(lans("l", "first"), {})
+            change = {"op": "update", "table": "Topology", "where": [], "row": {"description": "x" * 10000}}
+            with full(only.settings.state_dir):
+                request = json.dumps([DATABASE, change])
+                run("ovsdb-client", "--timeout=2", "transact", only.remote, request, check=False)
+                until(lambda: "has failed, because the disk" in look(only), "the leader gives up")
+            look(only)
+            until(lambda: only.db.status().writable, "the only member is the leader again")
+            with contextlib.closing(Client(only.remote, host="hv1")) as client:
+                client.write(lans("l", "last"), {})
+        finally:
+            only.end()
+
+
 def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host]) -> None:
     first, _, third = three
     assert "0.6 MiB are free" in next(iter(faults(third.db.status()))).found

@@ -46,17 +46,16 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
             "free some space on the disk",
         )
     if cluster.state == FAILED:
-        others = [member.address for member in cluster.members if not member.here]
+        others = " ".join(member.address for member in cluster.members if not member.here)
+        copy = f"vswitchctl db join --replace --yes {_local_address(cluster)} {others}"
         yield Fault(
             "error",
             (
                 f"database member {_local_address(cluster)} has failed: its server could not write to the "
                 "database log and no longer stores changes"
             ),
-            (
-                "free some disk space on the member's host, then run: vswitchctl db join --replace "
-                f"{_local_address(cluster)} {' '.join(others)}"
-            ),
+            "free some disk space on the member's host, so that its daemon can restart the server"
+            + (f". If it stays failed, run: {copy}" if others else ""),
         )
     elif cluster.writable and cluster.damage:
         yield Fault(

@@ -12,6 +12,7 @@ from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.member_file import find_log_fault
 from vswitchctl.errors import UserError
+from vswitchctl.model.views.database import FAILED
 from vswitchctl.settings import Settings
 
 LOG = logging.getLogger(__name__)
@@ -47,14 +48,15 @@ def repair_member(settings: Settings) -> None:
 
 
 def _has_failed(settings: Settings) -> bool:
-    """Check whether the server still has the database, but has closed its Raft state for good.
+    """Check whether the server still has the database, but takes no more part in its cluster.
 
-    A server does that if it cannot store its vote (raft_handle_write_error and raft_run in ovsdb/raft.c).
+    A server fails if it cannot store its vote, or if it is the leader and cannot store a change. It then
+    either reports the status 'failed' or no longer knows its cluster (raft_handle_write_error and raft_run in
+    ovsdb/raft.c).
     """
     server = IntentServer(settings, REPLY_TIMEOUT)
     server.says("connected")  # This raises Unreachable if the member has left its cluster instead.
     try:
-        server.command("cluster/status", DATABASE)
+        return f"Status: {FAILED}" in server.command("cluster/status", DATABASE).splitlines()
     except UserError as error:
         return "unknown cluster" in error.message
-    return False

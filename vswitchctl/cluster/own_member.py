@@ -8,7 +8,7 @@ from contextlib import suppress
 from vswitchctl.cluster.faults import find_local_faults
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.model.views.database import ClusterView
+from vswitchctl.model.views.database import FAILED, ClusterView
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
@@ -33,7 +33,7 @@ class LocalMemberMonitor(Worker):
     """
 
     def __init__(self, member: Cluster, repair: Callable[[], None] = lambda: None) -> None:
-        """Create the monitor. It calls `repair` if the log is damaged or the server refuses a request."""
+        """Create the monitor. It calls `repair` if the log is damaged or the server has failed."""
         super().__init__("check the database server of this host", self.look)
         self._member = member
         self._repair = repair
@@ -63,7 +63,8 @@ class LocalMemberMonitor(Worker):
 
     def _status(self) -> ClusterView:
         with suppress(UserError):
-            if not (view := self._member.status()).damage:
+            view = self._member.status()
+            if not view.damage and view.state != FAILED:
                 return view
         self._repair()
         return self._member.status()
