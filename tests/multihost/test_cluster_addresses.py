@@ -140,9 +140,12 @@ def test_single_hosts_and_then_the_whole_site_get_new_addresses(tmp_path: Path) 
         new = {name: addresses[name] for name in members}
         for name in ("hv1", "hv4"):
             assert "--member NAME=ADDRESS" in refusal(lab, name, "cluster", "set-address", addresses[name])
-        set_address(lab, "hv1", new["hv1"], hv2="198.18.9.9", hv3=new["hv3"])  # The next run corrects this.
-        for name in site.hosts:
+        set_address(lab, "hv1", new["hv1"], hv2="198.18.9.9", hv3=new["hv3"])  # A later run corrects this.
+        set_address(lab, "hv2", new["hv2"], **new)
+        until(lambda: lab.succeeds("hv1", "vswitchctl", "cluster", "invite", "hv9"), "hv2 has found hv1")
+        for name in ("hv1", "hv3", "hv4"):
             set_address(lab, name, addresses[name], **new)
+        assert "198.18.9.9" not in lab.run("hv1", "vswitchctl", "db", "status", "--json")
         site.ping_all()
         site.check(addresses, members)
 

@@ -29,8 +29,25 @@ def replace_addresses(file: Path, addresses: Mapping[str, str]) -> None:
         draft.unlink(missing_ok=True)
 
 
+def read_addresses(file: Path) -> set[str]:
+    """Return the addresses in a log's latest configuration. Raises UserError and OSError."""
+    servers: Mapping[str, str] = {}
+    for _, record in _read_records(file):
+        servers = record.get("servers") or record.get("prev_servers") or servers
+    return set(servers.values())
+
+
 def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes]:
-    """Yield the records of the new file. "Clustered Format" in ovsdb(5) describes them."""
+    for text, record in _read_records(file):
+        if changes := _changed_fields(record, addresses):
+            changed = json.dumps(record | changes, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
+            yield _header(changed) + changed
+        else:
+            yield _header(text) + text
+
+
+def _read_records(file: Path) -> Iterator[tuple[bytes, dict[str, Any]]]:
+    """Yield the text and the content of each record. "Clustered Format" in ovsdb(5) describes them."""
     with file.open("rb") as log:
         while header := log.readline():
             try:
@@ -43,11 +60,7 @@ def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes
                     f"the database file {file} is damaged: {error}",
                     "change the addresses of the other members first. This host then copies their database",
                 ) from error
-            if changes := _changed_fields(record, addresses):
-                text = (
-                    json.dumps(record | changes, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
-                )
-            yield _header(text) + text
+            yield text, record
 
 
 def _changed_fields(record: Mapping[str, Any], addresses: Mapping[str, str]) -> dict[str, Any]:

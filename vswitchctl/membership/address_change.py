@@ -17,7 +17,7 @@ from vswitchctl.api.http.tls import PEER_PORT
 from vswitchctl.cluster.known_members import Hints
 from vswitchctl.cluster.members import QUORUM_TIMEOUT, Cluster
 from vswitchctl.cluster.ports import is_absent
-from vswitchctl.cluster.raft_addresses import replace_addresses
+from vswitchctl.cluster.raft_addresses import read_addresses, replace_addresses
 from vswitchctl.cluster.records import ClusterRecord, Contact, Location
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
@@ -33,7 +33,6 @@ from vswitchctl.membership.setup import check_own_address, save_settings
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.settings import Settings
-from vswitchctl.topology.similar_names import suggest_name
 
 RETRY_INTERVAL: Final = 0.5
 
@@ -87,7 +86,8 @@ class AddressChange:
         members, ip = self._cluster.members, self._location.ip
         for name in sorted(self._hints.keys() - members.keys()):
             raise NotFound(
-                f"the cluster has no member '{name}'", suggest_name(name, members, "the members are")
+                f"the cluster has no member '{name}'",
+                f"leave out the hosts that store no database. The members are {', '.join(sorted(members))}",
             )
         if self._hints.get(self._host, ip) != ip:
             raise UserError(f"--member gives this host another address than {ip}", "correct one of the two")
@@ -143,7 +143,7 @@ class AddressChange:
         stop_daemon()
         if not has_majority:
             self._rewrite_log(place)
-        elif self._server.address() != place or not self._has_quorum():
+        elif self._server.address() != place or not self._has_quorum() or self._has_stray_address():
             self._rejoin(place, others)
         self._save_hints()
         save_settings(self.settings)
@@ -190,6 +190,20 @@ class AddressChange:
     def _has_quorum(self) -> bool:
         return self._server.daemon.pid is not None and self._server.wait(0, "==", {"connected": True})
 
+    def _wanted_addresses(self) -> dict[str, str]:
+        """Map the Raft address that the cluster has stored for each member to the member's new address."""
+        hints = {**self._hints_to_try(), self._host: self._location.ip}
+        return {
+            member.location.raft: member.location.moved_to(hints.get(name, member.location.ip)).raft
+            for name, member in self._cluster.members.items()
+        }
+
+    def _has_stray_address(self) -> bool:
+        """Check whether an earlier run of the command has written a mistyped address into the Raft log."""
+        wanted = self._wanted_addresses()
+        servers = Cluster(self.settings).raft_status().members
+        return not {server.address for server in servers} <= {*wanted, *wanted.values()}
+
     def _rejoin(self, place: str, others: list[str]) -> None:
         """Join the other members with a new database server, and remove the old server."""
         old_id = run_tool("db-sid", str(self._server.file))[:SERVER_ID_DIGITS]
@@ -200,17 +214,21 @@ class AddressChange:
 
     def _rewrite_log(self, place: str) -> None:
         """Write the new addresses of all members into this member's Raft log."""
-        known, wanted = self._credentials.known_members.hints(), self._hints_to_try()
-        recorded, corrected = {}, {}
-        for name, member in self._cluster.members.items():
-            if name in wanted:
-                new = member.location.moved_to(wanted[name]).raft
-                recorded[member.location.raft] = new
-                if name in known:  # An earlier run of the command may have written a wrong address.
-                    corrected[member.location.moved_to(known[name]).raft] = new
+        known, wanted = self._credentials.known_members.hints(), self._wanted_addresses()
+        # An earlier run of the command may have written a wrong address.
+        corrected = {
+            member.location.moved_to(known[name]).raft: wanted[member.location.raft]
+            for name, member in self._cluster.members.items()
+            if name in known
+        }
         with lock_directory(self.settings.run_dir):
-            addresses = {**corrected, **recorded, self._server.address(): place}
+            addresses = {**corrected, **wanted, self._server.address(): place}
             self._server.down()
+            # The hint with the wrong address is deleted once the cluster has stored the right one.
+            result = {addresses.get(address, address) for address in read_addresses(self._server.file)}
+            strays, missing = result - set(wanted.values()), set(wanted.values()) - result
+            if len(strays) == len(missing) == 1:
+                addresses[strays.pop()] = missing.pop()
             replace_addresses(self._server.file, addresses)
 
     def _ask(self, member: Contact, location: Location | None) -> Grant:
