@@ -14,6 +14,7 @@ from vswitchctl.membership.messages import Grant
 from vswitchctl.pki import authority, pem
 from vswitchctl.pki.directory import IDENTITY_FILE, Directory
 from vswitchctl.pki.private_file import write_private
+from vswitchctl.pki.reloading import REPLACING
 from vswitchctl.pki.text_keys import retain_cluster_key
 
 RENEWAL_DAYS: Final = authority.HOST_CERTIFICATE_DAYS // 3
@@ -128,10 +129,11 @@ class Credentials:
             if grant.ca_keys:
                 write_if_changed(pki.ca_key, self.ca_key(trust.signer))
             if replace or _needs_renewal(pki, grant, kind):
-                write_private(pki.certificate, certificate.encode())
-                # ovsdb-server reloads a certificate only after the time stamp of the key has changed too
-                # (stream_ssl_set_key_and_cert in lib/stream-ssl.c).
-                write_private(pki.key, self._key(kind).encode())
+                with REPLACING:
+                    write_private(pki.certificate, certificate.encode())
+                    # ovsdb-server reloads a certificate only after the time stamp of the key has changed too
+                    # (stream_ssl_set_key_and_cert in lib/stream-ssl.c).
+                    write_private(pki.key, self._key(kind).encode())
                 renewed.append(pki.certificate)
         return renewed
 

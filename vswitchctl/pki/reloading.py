@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Generic, TypeVar
@@ -12,6 +13,9 @@ from vswitchctl.errors import UserError
 LOG = logging.getLogger(__name__)
 
 T = TypeVar("T")
+
+REPLACING = threading.RLock()
+"""This lock is held while the daemon replaces a certificate and its key, which match only as a pair."""
 
 Stamp = tuple[int, int, int] | None
 
@@ -38,7 +42,8 @@ class FileBackedCache(Generic[T]):
         if cached is not None and cached[0] == stamps:
             return cached[1]
         try:
-            value = self._make()
+            with REPLACING:
+                stamps, value = [_stamp(file) for file in self._files], self._make()
             if cached is not None:
                 LOG.info("reloaded the TLS files after a change: %s", " ".join(map(str, self._files)))
         except UserError as error:
