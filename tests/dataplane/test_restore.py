@@ -137,6 +137,18 @@ def test_a_node_takes_a_reserved_address_if_no_other_is_free(old, fresh, file):
     assert stored.topology.interface("ns0:eth0").ip[0] in old.addresses().values()
 
 
+def test_a_vm_that_has_lost_its_reservation_displaces_no_other_vm(old, fresh, file):
+    old.join("hv1", *range(ADDRESSES))
+    fresh.restore(old.backup(file))
+    fresh.join("hv2", ADDRESSES)
+    (taken,) = fresh.addresses().values()
+    (loser,) = (name for name, address in old.addresses().items() if address == taken)
+
+    fresh.join("hv1", *sorted(range(ADDRESSES), key=lambda number: nic(number).name != loser))
+
+    assert fresh.addresses().items() >= {**old.addresses(), loser: ""}.items()
+
+
 def test_a_restore_leaves_the_rows_and_locks_of_running_vms_alone(old, file):
     old.join("hv1", 1, 2)
     old.backup(file)

@@ -45,6 +45,11 @@ from vswitchctl.topology.members import LAST_ZONE
 
 LOG = logging.getLogger(__name__)
 
+DISPLACED = (
+    "the NIC's reserved address {} was given to another NIC, and all other addresses are in use or reserved; "
+    "enlarge the network's range, or remove a VM"
+)
+
 Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
 
@@ -373,6 +378,9 @@ class _MemberRowBuilder:
             try:
                 return " ".join(pool.choose(holder, nic.mac, kept)), ""
             except Conflict:  # The addresses of released NICs are used only if no other address is free.
+                if reservation and len(self.reservations) > 1:
+                    # Each returning VM would otherwise take the address of the next one.
+                    return "", DISPLACED.format(" ".join(reservation.addresses))
                 for note, reserved in self.reservations.values():
                     pool.release(note, reserved)
                 return " ".join(pool.choose(holder, nic.mac, kept)), ""

@@ -132,8 +132,8 @@ class PruneRecoveriesCommand(IntentCommand):
             return
         members = read_members(tables)
         for topology, notes in read_notes(tables).items():
-            nics = members.get(topology, ())
-            used = {(nic.network, address) for nic in nics for address in (nic.mac, *nic.ip.split())}
-            for (network, mac), (note, addresses) in notes.reservations.items():
-                if any((network, address) in used for address in (mac, *addresses)):
+            # A reservation whose address another NIC has taken stays, so that its VM displaces no third one.
+            returned = {(nic.network, nic.mac) for nic in members.get(topology, ()) if nic.ip}
+            for key, (note, _) in notes.reservations.items():
+                if key in returned:
                     yield note.deletion()
