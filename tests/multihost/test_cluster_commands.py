@@ -139,7 +139,8 @@ def test_hosts_are_removed_and_added_under_traffic(site: Lab, tmp_path: Path) ->
     until(lambda: lab.api(members[0], STORED_FILE)["text"] == file.read_text(), "the new text is readable")
 
     # An old backup does not bring the old CAs back, and a host that leaves is not promoted again.
-    lab.run("hv2", "vswitchctl", "db", "restore", backup, "--yes")
+    restored = lab.run("hv2", "vswitchctl", "db", "restore", backup, "--yes")
+    assert restored.splitlines()[1].startswith("topologies: ")
     lab.run("hv3", "vswitchctl", "db", "leave")
     until(lambda: not lab.succeeds("hv3", "test", "-e", f"{PKI}/ca.key"), "hv3 deletes the CA keys")
     assert "hv3" not in wait_for_members(lab, 3)

@@ -16,6 +16,7 @@ from vswitchctl.cli.common.output import (
     error_line,
     note_line,
     print_json,
+    print_lines,
     print_table,
     print_text,
     warning_line,
@@ -299,7 +300,7 @@ def restore(
         launch.restart(settings, lambda _: None)
 
 
-def _format_restored(file: Path, result: Restored) -> str:
+def _format_restored(file: Path, result: Restored) -> list[str]:
     lines = [
         f"restored the database from the backup {file}",
         f"topologies: {', '.join(result.topologies) or 'none'}",
@@ -308,7 +309,7 @@ def _format_restored(file: Path, result: Restored) -> str:
     if result.reserved:
         lines.append("these addresses are reserved until their VMs come back:")
         lines += [f"  {one.description}: {' '.join(one.addresses)}" for one in result.reserved]
-    return "\n".join(lines)
+    return lines
 
 
 @group.command()
@@ -357,11 +358,13 @@ def _load_settings_as_root(ctx: typer.Context) -> Settings:
     return context.settings(ctx)
 
 
-def _print_result(json: bool, document: dict[str, object], text: str, kept: Path | None = None) -> None:
+def _print_result(
+    json: bool, document: dict[str, object], text: str | list[str], kept: Path | None = None
+) -> None:
     if json:
         print_json(document)
         return
-    print_text(text)
+    print_lines([text] if isinstance(text, str) else text)
     if kept is not None:
         print_text(f"the previous database is saved in the file {kept}")
 
