@@ -31,7 +31,7 @@ class Vm:
 
     def create(self, options: str) -> None:
         """Run virt-install with these options, and with those that the small image needs."""
-        kernel_args = f"console=ttyS0 quiet name={self.name}"
+        kernel_args = f"console=ttyS0 quiet no_timer_check name={self.name}"
         self.host.run(f"""
             virt-install {options} --name {self.name} --virt-type qemu --osinfo debian11 \\
                 --memory 128 --vcpus 1 --import --disk none --graphics none --noautoconsole \\
