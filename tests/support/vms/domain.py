@@ -60,7 +60,7 @@ def domain(name: str, nics: Sequence[Nic], console: str, more: str = "") -> str:
         f"<domain type='qemu'><name>{escape(name)}</name><memory unit='MiB'>96</memory><vcpu>1</vcpu>"
         f"<os><type arch='x86_64' machine='pc'>hvm</type><kernel>{guest_files()}/vmlinuz</kernel>"
         f"<initrd>{guest_files()}/initramfs.gz</initrd>"
-        f"<cmdline>{' '.join(('console=ttyS0 quiet', f'name={plain}', *words))}</cmdline></os>"
+        f"<cmdline>{' '.join(('console=ttyS0 quiet no_timer_check', f'name={plain}', *words))}</cmdline></os>"
         "<features><acpi/></features><devices><controller type='usb' model='none'/>"
         f"<serial type='unix'><source mode='bind' path='{console}'/></serial>"
         f"<memballoon model='none'/>{''.join(nic.xml() for nic in nics)}{more}</devices></domain>"

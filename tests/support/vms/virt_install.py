@@ -13,7 +13,8 @@ from tests.support.vms.hypervisor import Hypervisor
 def virt_install(host: Hypervisor, command: str, name: str) -> Console:
     """Run a virt-install command, and add the options that the tests' guest needs."""
     tty, files = host.console_path(name), guest_files()
-    boot = f"kernel={files}/vmlinuz,initrd={files}/initramfs.gz,kernel_args='console=ttyS0 quiet name={name}'"
+    kernel_args = f"console=ttyS0 quiet no_timer_check name={name}"
+    boot = f"kernel={files}/vmlinuz,initrd={files}/initramfs.gz,kernel_args='{kernel_args}'"
     with ThreadPoolExecutor(1) as beside:
         console = beside.submit(Console.when_there, tty)
         host.run(
