@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 from collections.abc import Callable, Sequence
 from itertools import repeat
@@ -25,8 +26,14 @@ MAX_READ_BYTES = 1 << 16
 Larger reads are slower, because Python then requests new memory from the kernel for each read.
 """
 
-_REPLY_PREFIX, _REPLY_SUFFIX = b'{"id":0,"result":"', b'","error":null}'
-"""A successful reply begins and ends with these bytes (unixctl_command_reply__ in lib/unixctl.c)."""
+_REPLY_PREFIX = re.compile(rb'\{(?:"id":0,|"error":null,)*"result":"')
+_REPLY_SUFFIX = re.compile(rb'"(?:,"id":0|,"error":null)*\}\Z')
+"""The output of a successful command is between these two patterns (jsonrpc_msg_to_json in lib/jsonrpc.c).
+
+The order of the three keys follows their hash values, which depend on the CPU features of the build.
+"""
+
+_MAX_SUFFIX_BYTES = len(b'","id":0,"error":null}')
 
 
 class Unixctl:
@@ -65,21 +72,15 @@ class Unixctl:
                 stream.settimeout(self._timeout)
                 stream.connect(str(self._socket()))
                 stream.sendall(request)
-                while not reply.endswith(_REPLY_SUFFIX) and (chunk := stream.recv(MAX_READ_BYTES)):
+                while chunk := stream.recv(MAX_READ_BYTES):
                     reply += chunk
-                    if reply.endswith(b"}") and not reply.startswith(_REPLY_PREFIX):
-                        break
+                    if reply.endswith(b"}") and (lines := _parse_lines(command, reply)) is not None:
+                        return lines
+                raise ConnectionError("the connection was closed before the end of the reply")
         except OSError as error:
             raise self._unreachable(
                 f"ovs-vswitchd (run directory {self._rundir}) does not answer: {error}"
             ) from error
-        if reply.startswith(_REPLY_PREFIX) and reply.endswith(_REPLY_SUFFIX):
-            text = str(memoryview(reply)[len(_REPLY_PREFIX) : -len(_REPLY_SUFFIX)], "utf-8")
-            lines = text.split(r"\n")
-            # Skip the slow JSON decoding if no line contains a backslash escape.
-            if not any(map(contains, lines, repeat("\\"))):
-                return lines[:-1] if lines[-1] == "" else lines
-        return self(command, *arguments).splitlines()
 
     def many(self, commands: Sequence[Sequence[str]]) -> list[str | UserError]:
         """Run several commands on one connection, and return the output or the error of each command.
@@ -95,9 +96,7 @@ class Unixctl:
                 f"cannot reach ovs-vswitchd (run directory {self._rundir}): {error}"
             ) from error
         return [
-            UserError(f"ovs-vswitchd refused the command {command}: {reply}")
-            if isinstance(reply, CallRefused)
-            else str(reply)
+            _refusal(command, reply) if isinstance(reply, CallRefused) else str(reply)
             for (command, _), reply in zip(requests, replies, strict=True)
         ]
 
@@ -115,3 +114,24 @@ class Unixctl:
             message,
             "check that ovs-vswitchd is running, and read its log",
         )
+
+
+def _parse_lines(command: str, reply: bytearray) -> list[str] | None:
+    """Return the lines of a command's output, or None if the reply is incomplete. Raise UserError."""
+    prefix = _REPLY_PREFIX.match(reply)
+    if prefix and (suffix := _REPLY_SUFFIX.search(reply, max(prefix.end(), len(reply) - _MAX_SUFFIX_BYTES))):
+        lines = str(memoryview(reply)[prefix.end() : suffix.start()], "utf-8").split(r"\n")
+        # Skip the slow JSON decoding if no line contains a backslash escape.
+        if not any(map(contains, lines, repeat("\\"))):
+            return lines[:-1] if lines[-1] == "" else lines
+    try:
+        message = json.loads(reply)
+    except ValueError:
+        return None
+    if message.get("error") is not None:
+        raise _refusal(command, str(message["error"]).strip())
+    return str(message["result"]).splitlines()
+
+
+def _refusal(command: str, reason: object) -> UserError:
+    return UserError(f"ovs-vswitchd refused the command {command}: {reason}")
