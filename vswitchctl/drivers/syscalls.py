@@ -1,9 +1,10 @@
-"""Wraps the system calls for namespaces and mounts that Python 3.11 lacks. Each function raises OSError."""
+"""Wraps the system calls that Python 3.11, or some builds of Python, lack. Each function raises OSError."""
 
 from __future__ import annotations
 
 import ctypes
 import os
+import signal
 from typing import Final
 
 # These flags are from linux/sched.h and linux/mount.h.
@@ -13,6 +14,12 @@ MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 1 << 12, 1 << 14, 1 << 18, 1 << 20
 
 HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET
 """The clone(2) flags that create the Linux namespaces of a simulated host."""
+
+_SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN = 424, 434
+"""The numbers on all architectures but Alpha and MIPS (include/uapi/asm-generic/unistd.h).
+
+glibc has functions for these calls only since version 2.36.
+"""
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -43,3 +50,25 @@ def mount(source: str, target: str, kind: str = "none", options: str = "", *, fl
     """Mount a file system, create a bind mount or change an existing mount, depending on `flags`."""
     result = LIBC.mount(source.encode(), target.encode(), kind.encode(), flags, options.encode())
     check_result(result, f"mount {target}")
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a file descriptor that refers to a process. Raise ProcessLookupError if there is none.
+
+    A Python that was built with old kernel headers, such as that of conda-forge, lacks both pidfd functions.
+    """
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    return _syscall("pidfd_open", _SYS_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(descriptor: int, signal_number: int) -> None:
+    """Send a signal to the process of a pidfd. Raise ProcessLookupError if the process has ended."""
+    if hasattr(signal, "pidfd_send_signal"):
+        signal.pidfd_send_signal(descriptor, signal_number)
+    else:
+        _syscall("pidfd_send_signal", _SYS_PIDFD_SEND_SIGNAL, descriptor, signal_number, 0, 0)
+
+
+def _syscall(name: str, *numbers: int) -> int:
+    return check_result(LIBC.syscall(*map(ctypes.c_long, numbers)), name)

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
-from vswitchctl.drivers.syscalls import HOST_NAMESPACES, setns
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, pidfd_open, pidfd_send_signal, setns
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab.boot import LOCK_FILE, OVERLAY_DIRECTORIES
 from vswitchctl.time_scale import scaled
@@ -112,7 +112,7 @@ class Machine:
         """Yield the lab host's init process. Raises NotFound if the host is powered off."""
         while (pid := self.pid) is not None:
             try:
-                handle = os.pidfd_open(pid)
+                handle = pidfd_open(pid)
             except ProcessLookupError:
                 continue
             try:
@@ -164,7 +164,7 @@ class Machine:
         Raises UserError if processes are still running after the timeout.
         """
         with suppress(NotFound), self.process() as init:
-            signal.pidfd_send_signal(init.pidfd, signal.SIGKILL)
+            pidfd_send_signal(init.pidfd, signal.SIGKILL)
             poll = select.poll()
             poll.register(init.pidfd, select.POLLIN)
             # Treat the lab host as stopped once init has exited or only zombie processes remain.
@@ -257,10 +257,10 @@ class Machine:
         """Kill a daemon to simulate a crash. Raises NotFound if the daemon is not running."""
         while (pid := self.processes().get(daemon)) is not None:
             with suppress(ProcessLookupError):
-                handle = os.pidfd_open(pid)
+                handle = pidfd_open(pid)
                 try:
                     if self.processes().get(daemon) == pid:
-                        signal.pidfd_send_signal(handle, signal.SIGKILL)
+                        pidfd_send_signal(handle, signal.SIGKILL)
                         wait_exit(pid, KILL_TIMEOUT)
                         return
                 finally:

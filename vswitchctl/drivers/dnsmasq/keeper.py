@@ -31,6 +31,7 @@ from vswitchctl.drivers.netlink.kernel import raise_file_limit
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
+from vswitchctl.drivers.syscalls import pidfd_open
 from vswitchctl.errors import VswitchctlError
 
 UPDATE_CHECK_INTERVAL = 10.0
@@ -116,7 +117,7 @@ class Keeper:
             loop.call_later(1.0, self._changed.set)
             return
         try:
-            pidfd = os.pidfd_open(pid)
+            pidfd = pidfd_open(pid)
         except ProcessLookupError:
             self._changed.set()
             return

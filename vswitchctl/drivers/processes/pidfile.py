@@ -8,6 +8,7 @@ import signal
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers.syscalls import pidfd_open, pidfd_send_signal
 from vswitchctl.time_scale import scaled
 
 SIGTERM_TIMEOUT: Final = scaled(10.0)
@@ -60,7 +61,7 @@ def _matches_command_line(arguments: list[str], program: str, pidfile: Path) -> 
 def wait_exit(pid: int, seconds: float) -> bool:
     """Wait until the process has exited. Return False if it is still running after `seconds`."""
     try:
-        handle = os.pidfd_open(pid)
+        handle = pidfd_open(pid)
     except ProcessLookupError:
         return True
     try:
@@ -74,14 +75,14 @@ def wait_exit(pid: int, seconds: float) -> bool:
 def end_process(pid: int, seconds: float = SIGTERM_TIMEOUT) -> bool:
     """Stop a process with SIGTERM, and with SIGKILL after `seconds`. Return whether it has exited."""
     try:
-        handle = os.pidfd_open(pid)
+        handle = pidfd_open(pid)
     except ProcessLookupError:
         return True
     try:
         poll = select.poll()
         poll.register(handle, select.POLLIN)
         for signal_number, timeout in ((signal.SIGTERM, seconds), (signal.SIGKILL, SIGKILL_TIMEOUT)):
-            signal.pidfd_send_signal(handle, signal_number)
+            pidfd_send_signal(handle, signal_number)
             if poll.poll(timeout * 1000):
                 return True
     except ProcessLookupError:

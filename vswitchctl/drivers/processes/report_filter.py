@@ -35,6 +35,7 @@ from vswitchctl.drivers.processes.report_rules import (
     confine,
     is_read_only,
 )
+from vswitchctl.drivers.syscalls import pidfd_open
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger("vswitchctl.report_filter")
@@ -259,7 +260,7 @@ async def _run(server: _Server, listener: socket.socket, relay: int) -> None:
 def main(listener: str, relay_socket: str, relay_pid: str, pki: str, pidfile: str) -> None:
     """Serve the inherited listening socket in the background, and return when the filter is ready."""
     logs.set_up("INFO", "text")
-    server, relay = _Server(relay_socket, Path(pki)), os.pidfd_open(int(relay_pid))
+    server, relay = _Server(relay_socket, Path(pki)), pidfd_open(int(relay_pid))
     if pid := os.fork():
         Path(pidfile).write_text(f"{pid}\n")
         return

@@ -18,6 +18,7 @@ from typing import NamedTuple, Protocol
 
 from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
+from vswitchctl.drivers.syscalls import pidfd_open
 from vswitchctl.errors import VswitchctlError
 
 LOG = logging.getLogger(__name__)
@@ -127,7 +128,7 @@ class Supervisor:
             watched = []
             for daemon in daemons:
                 try:
-                    watched.append(os.pidfd_open(daemon.pid or 0))
+                    watched.append(pidfd_open(daemon.pid or 0))
                 except OSError:  # The process is not running, so return without waiting.
                     return self._wait((), 0)
                 stack.callback(os.close, watched[-1])
