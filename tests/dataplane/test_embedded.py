@@ -19,6 +19,7 @@ from tests.support.commands import run
 from tests.support.database.clients import Client
 from tests.support.switch.instances import HostNamespace, Ovs, database, wait_exit
 from tests.support.waiting import PATIENCE
+from vswitchctl import distribution
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
 from vswitchctl.drivers.processes.restart_log import RestartLog
@@ -297,12 +298,12 @@ def test_end_process_insists(short_tmp: Path) -> None:
 
 def test_a_missing_program_says_what_to_install(embedded: Embedded, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nonexistent")
-    monkeypatch.setattr(database_file, "_SBIN", "")
+    monkeypatch.setattr(distribution, "_SBIN", ())
 
     with pytest.raises(UserError) as caught:
         embedded.up_intent()
     assert "is not installed" in caught.value.message
-    assert "apt-get install openvswitch-switch" in caught.value.remedy
+    assert "apt install openvswitch-switch" in caught.value.remedy
 
 
 def test_a_damaged_database_is_an_error_with_a_way_out(settings: Settings, embedded: Embedded) -> None:

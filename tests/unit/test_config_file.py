@@ -66,7 +66,7 @@ def test_a_wrong_file_is_refused_with_its_line(file: Path, text: str, message: s
 
 
 def test_the_packaged_file_shows_settings_that_exist(file: Path) -> None:
-    text = (ROOT / "scripts/debian/vswitchctl.conf").read_text()
+    text = (ROOT / "vswitchctl/etc/vswitchctl.conf").read_text()
     shown = [line[1:] for line in text.splitlines() if line.startswith("#") and not line.startswith("# ")]
     file.write_text("\n".join(shown))
     config_file.check_names(Settings.model_fields)

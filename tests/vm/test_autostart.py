@@ -35,7 +35,7 @@ def install_hooks(host):
     for driver in ("network", "qemu"):
         directory = host.machine.path(f"/etc/libvirt/hooks/{driver}.d")
         directory.mkdir(parents=True)
-        shutil.copy(ROOT / "scripts/debian/libvirt-hook", directory / "vswitchctl")
+        shutil.copy(ROOT / "vswitchctl/etc/libvirt-hook", directory / "vswitchctl")
 
 
 def define_with_autostart(host, stack, name, **options):

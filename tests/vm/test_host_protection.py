@@ -89,7 +89,7 @@ def test_the_hooks_protect_the_host_while_no_daemon_runs(host, stack):
     for driver in ("network", "qemu"):
         directory = host.machine.path(f"/etc/libvirt/hooks/{driver}.d")
         directory.mkdir(parents=True)
-        shutil.copy(ROOT / "scripts/debian/libvirt-hook", directory / "vswitchctl")
+        shutil.copy(ROOT / "vswitchctl/etc/libvirt-hook", directory / "vswitchctl")
     host.start_libvirtd()
     host.virsh("net-start", "web", check=False)
     console = host.boot("a1")

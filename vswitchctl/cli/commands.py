@@ -30,6 +30,7 @@ SECTIONS: Final = {
         "down": "daemon",
         "restart": "daemon",
         "run": "daemon",
+        "service": "daemon",
     },
     "Work with topology files": {
         "validate": "validate",

@@ -1,11 +1,13 @@
-"""The `run`, `up`, `restart` and `down` commands, which start and stop the daemon."""
+"""The commands `run`, `up`, `restart` and `down` start and stop the daemon, and `service` installs it."""
 
 from __future__ import annotations
 
 import gc
 import os
+import sys
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -14,6 +16,16 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_lines
 from vswitchctl.errors import UserError
+
+service = typer.Typer(
+    help="Install or uninstall the systemd service after an installation with pip.", no_args_is_help=True
+)
+
+
+def register(app: typer.Typer) -> None:
+    for command in (up, down, restart, run):
+        app.command()(command)
+    app.add_typer(service, name="service")
 
 
 def run(
@@ -100,6 +112,35 @@ def down(
     from vswitchctl.daemon import launch
 
     _run_and_report(partial(launch.down, settings, purge), json)
+
+
+@service.command()
+def install(ctx: typer.Context, json: JsonOption = False) -> None:
+    """Install and start the systemd service.
+
+    The command installs the same system files as the Debian package, such as the systemd units, the libvirt
+    hooks and the settings file, and it links /usr/bin/vswitchctl to this command. Repeat the command after
+    each upgrade. It then restarts the daemon, and keeps the files in /etc that you have edited or deleted.
+    """
+    _require_root("service install")
+    settings = context.settings(ctx)
+    from vswitchctl.daemon import installation
+
+    _run_and_report(partial(installation.install, Path(sys.argv[0]).resolve(), settings), json)
+
+
+@service.command()
+def uninstall(ctx: typer.Context, json: JsonOption = False) -> None:
+    """Stop the systemd service, and delete the files that 'service install' has installed.
+
+    The command keeps the networks, the stored data and the files that you have edited. To delete the networks
+    and the data too, run 'vswitchctl down --purge' first.
+    """
+    _require_root("service uninstall")
+    settings = context.settings(ctx)
+    from vswitchctl.daemon import installation
+
+    _run_and_report(partial(installation.uninstall, settings), json)
 
 
 def _run_and_report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:

@@ -38,8 +38,8 @@ app = typer.Typer(
     cls=Commands,
     help="Manage the virtual networks of KVM hosts from a topology file.",
     epilog=(
-        "The manual is in /usr/share/doc/vswitchctl/docs if the package is installed, and in docs/ of a "
-        "checkout."
+        "The manual is in the folder docs of the source code. The Debian package installs it in "
+        "/usr/share/doc/vswitchctl/docs."
     ),
     no_args_is_help=False,
     # Disable Typer's shell completion, because vswitchctl has its own, which supports colons in names.

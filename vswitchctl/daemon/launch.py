@@ -152,14 +152,23 @@ def _find_service(settings: Settings) -> Service | None:
     Raise UserError if an environment variable overrides a setting, because the service would ignore the
     variable. Overriding `run_dir` is allowed, and selects a daemon outside systemd.
     """
-    if read_pid(_pidfile(settings), "vswitchctl") is not None:
+    if is_started_by_up(settings):
         return None
     service = Service()
-    if not service.installed:
+    if not service.installed or "run_dir" in config_file.replaced(os.environ, ["run_dir"]):
         return None
+    check_no_overrides(settings)
+    return service
+
+
+def is_started_by_up(settings: Settings) -> bool:
+    """Return whether a daemon is running that `vswitchctl up` has started without systemd."""
+    return read_pid(_pidfile(settings), "vswitchctl") is not None
+
+
+def check_no_overrides(settings: Settings) -> None:
+    """Raise UserError if an environment variable overrides a setting, which the service would ignore."""
     overrides = config_file.replaced(os.environ, type(settings).model_fields)
-    if "run_dir" in overrides:
-        return None
     if overrides:
         variable = PREFIX + overrides[0].upper()
         raise UserError(
@@ -172,7 +181,6 @@ def _find_service(settings: Settings) -> Service | None:
                 "vswitchctl restart"
             ),
         )
-    return service
 
 
 def _start_daemon(settings: Settings) -> None:

@@ -51,21 +51,34 @@ class Service:
     def _call(self, verb: str) -> None:
         result = _systemctl(verb, UNIT)
         if result.returncode:
-            problem = result.stderr.strip().splitlines() or ["systemctl gave no reason"]
             raise UserError(
-                f"cannot {verb} the vswitchctl service: {problem[0]}",
+                f"cannot {verb} the vswitchctl service: {_problem(result)}",
                 "to read the log of the service, run: journalctl -u vswitchctl -n 20",
             )
 
 
+def call_systemctl(*arguments: str) -> None:
+    """Run a systemctl command that does not start or stop the daemon. Raise UserError on failure."""
+    result = _systemctl(*arguments)
+    if result.returncode:
+        raise UserError(
+            f"'systemctl {' '.join(arguments)}' failed: {_problem(result)}",
+            "correct the cause, and repeat this command",
+        )
+
+
+def _problem(result: subprocess.CompletedProcess[str]) -> str:
+    return result.stderr.strip().partition("\n")[0] or "systemctl gave no reason"
+
+
 def _state() -> Mapping[str, str]:
-    if not _is_managed_by_systemd():
+    if not is_managed_by_systemd():
         return {}
     text = _systemctl("show", UNIT, "--property=LoadState,ActiveState").stdout
     return dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
 
 
-def _is_managed_by_systemd() -> bool:
+def is_managed_by_systemd() -> bool:
     """Return whether systemd is process 1 and runs in the current network namespace.
 
     This check keeps a command in a container or a test from controlling the host's service.

@@ -106,9 +106,7 @@ def _recorded_checksum(directory: Path) -> str:
 def _run(command: list[str], project: Path, remedy: str) -> None:
     program = command[0]
     if shutil.which(program) is None:
-        raise BuildError(
-            f"{program} is not installed", "install npm, for example with 'sudo apt install npm'"
-        )
+        raise BuildError(f"{program} is not installed", "install npm with your package manager")
     try:
         subprocess.run(
             command, cwd=project, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=True

@@ -16,6 +16,7 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from vswitchctl.distribution import NPM, install_remedy
 from vswitchctl.page.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
 
 STATIC = STATIC_DIRECTORY
@@ -41,7 +42,7 @@ HEADERS = {
 }
 
 MISSING_FILES = "the files of the web UI are missing, because npm could not build them during installation"
-BUILD_REMEDY = "install npm, for example with 'sudo apt install npm', and then run 'vswitchctl ui --build'"
+BUILD_REMEDY = f"{install_remedy(NPM)}, and then run 'vswitchctl ui --build'"
 NOT_BUILT = (
     f"The web UI is not available: {MISSING_FILES}. To fix this problem, log in to the daemon's host and "
     f"{BUILD_REMEDY}.\n"

@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.doctor.autostart import autostart_findings
 from vswitchctl.diagnostics.doctor.vms import findings
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
-from vswitchctl.drivers.libvirt.hooks import missing_hooks
+from vswitchctl.drivers.libvirt.hooks import read_hook_state
 from vswitchctl.drivers.netlink.fdb import read_learned_macs
 from vswitchctl.errors import UserError
 from vswitchctl.features.libvirt_networks.doctor import member_findings
@@ -142,7 +142,7 @@ class VmService:
         if reload_vms:
             self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host, domains = self._loop.host, self.libvirt().read()
-        unprotected = autostart_findings(intent, domains, missing_hooks())
+        unprotected = autostart_findings(intent, domains, read_hook_state())
         return chain(vm_findings, member_findings(intent, host, domains), unprotected)
 
     def libvirt(self) -> LibvirtDriver:

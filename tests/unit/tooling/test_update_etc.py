@@ -19,7 +19,7 @@ def install(root: Path, text: str) -> str:
     default.write_text(text)
     default.chmod(0o755)
     environment = os.environ | {"DPKG_ROOT": str(root)}
-    return subprocess.check_output(ROOT / "scripts/debian/update-etc", env=environment, text=True)
+    return subprocess.check_output(ROOT / "vswitchctl/etc/update-etc", env=environment, text=True)
 
 
 def test_an_unchanged_file_follows_the_package(tmp_path: Path) -> None:

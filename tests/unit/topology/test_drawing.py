@@ -125,7 +125,7 @@ def test_a_large_topology_is_laid_out_by_force() -> None:
 
 def test_without_graphviz_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(UserError, match="apt-get install graphviz"):
+    with pytest.raises(UserError, match="apt install graphviz"):
         to_svg(campus())
 
 

@@ -46,6 +46,7 @@ GROUPS: Final = {
     "db": ("db", "status"),
     "pki": ("pki", "show"),
     "import": None,
+    "service": None,
 }
 """Maps each command group to its equivalent of `list`. For example, `db list` runs `db status`."""
 

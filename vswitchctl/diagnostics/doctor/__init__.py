@@ -38,6 +38,7 @@ _CORE_CHECKS = (
     HostCheck(addresses.findings, order=90),
     HostCheck(foreign.findings, order=120),
     HostCheck(libvirt.findings, order=130, is_covered_by_health=True),
+    HostCheck(libvirt.hook_findings, order=131),
     HostCheck(subnets.findings, order=140),
 )
 

@@ -6,19 +6,20 @@ daemonRunStateInit in libvirt's src/remote/remote_daemon.c.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
+from vswitchctl.drivers.libvirt.hooks import HOOK_SOURCE
+from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY, HookState
 from vswitchctl.model.topology import Bridge
 from vswitchctl.model.views.doctor import FindingView
 
 
-def autostart_findings(
-    intent: Intent, domains: ObservedDomains, missing_hooks: Sequence[str]
-) -> Iterator[FindingView]:
+def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookState) -> Iterator[FindingView]:
     """Warn about each VM NIC that can send unfiltered traffic while the host boots."""
     for name, stored in intent.items():
         topology = stored.topology
@@ -32,7 +33,7 @@ def autostart_findings(
         bridges = {f"interfaces/{end}": neighbour for link in topology.links for end, neighbour in link.ways}
         for vm in nics:
             bridge = bridges.get(vm.entity, "")
-            exposure = _describe_exposure(vm, missing_hooks)
+            exposure = _describe_exposure(vm, hooks)
             # Skip NICs that are linked to a Linux bridge, because they never have ACLs or port security.
             if exposure is None or not isinstance(topology.nodes.get(bridge), Bridge):
                 continue
@@ -50,7 +51,7 @@ def autostart_findings(
             )
 
 
-def _describe_exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
+def _describe_exposure(vm: VmNic, hooks: HookState) -> tuple[str, str] | None:
     """Describe what a VM can access while the host boots and the ACLs are not yet installed.
 
     Return (description, suggested fix), or None if the VM is isolated during that time.
@@ -68,10 +69,12 @@ def _describe_exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, st
             f"the other VMs that wait on network '{nic.source}'",
             f"delete <port isolated='no'/> from the NIC's XML: virsh edit {vm.domain.name}",
         )
-    if missing_hooks:
+    if hooks.missing:
+        # The order matters, because libvirt starts no network while SELinux forbids an installed hook.
+        preparation = f"first {SELINUX_REMEDY}, and then " if hooks.is_denied_by_selinux else ""
         return (
             "the host, because the libvirt hook of vswitchctl is missing",
-            "install scripts/debian/libvirt-hook from the source of vswitchctl as "
-            f"{' and '.join(missing_hooks)} with mode 755, then restart libvirtd",
+            f"{preparation}install {HOOK_SOURCE} as {' and '.join(hooks.missing)} with mode 755. "
+            f"Afterwards, run: {restart_command()}",
         )
     return None

@@ -22,6 +22,7 @@ from vswitchctl.diagnostics.doctor.tunnel_reports import foreign_report_findings
 from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
 from vswitchctl.drivers.echo import ping_addresses
+from vswitchctl.drivers.libvirt.hooks import read_hook_state
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
@@ -307,7 +308,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
         tuple(certificates), settings.host, ping_results, _collect_nic_mtus(reads.domains), devices, queued,
         restart_problems(restarts, time.time()), has_supervisor_died(settings),
-        absent_addresses(settings), bonds, services,
+        absent_addresses(settings), bonds, services, hooks=read_hook_state(),
     )  # fmt: skip
 
 

@@ -1,4 +1,4 @@
-"""Check that libvirt replies. An unreachable libvirt is an error only if a topology uses VMs."""
+"""Check that libvirt replies and can run the hooks. A silent libvirt matters only if there are VMs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
+from vswitchctl.distribution import TC, install_remedy
+from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY
 from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="libvirt", check="libvirt")
@@ -22,7 +25,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 level="error",
                 found=f"libvirt at {uri} does not reply: {reason}",
                 remedy=(
-                    "start libvirt: systemctl start libvirtd (or virtqemud.socket with modular daemons). "
+                    f"start libvirt: {restart_command()}. "
                     "If libvirt has another URI, set VSWITCHCTL_LIBVIRT_URIS"
                 ),
             )
@@ -31,3 +34,25 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 level="ok",
                 found=f"libvirt at {uri} does not reply. This is not a problem, because no topology has VMs",
             )
+
+
+def hook_findings(facts: HostFacts) -> Iterator[FindingView]:
+    """Report installed hooks that cannot work. libvirt treats a hook that it may not run as a failure."""
+    hooks = facts.hooks
+    if hooks.installed and hooks.is_denied_by_selinux:
+        yield _finding(
+            check="hooks",
+            level="error",
+            found="SELinux forbids libvirt to run the hooks of vswitchctl, so it cannot start its networks",
+            remedy=f"{SELINUX_REMEDY}, or delete {' and '.join(hooks.installed)}",
+        )
+    if hooks.installed and hooks.lacks_tc:
+        yield _finding(
+            check="hooks",
+            level="warning",
+            found=(
+                "the program tc is missing, so the libvirt hooks and the boot service do not work while the "
+                "daemon is stopped"
+            ),
+            remedy=install_remedy(TC),
+        )

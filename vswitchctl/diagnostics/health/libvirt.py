@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
+from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Vm
@@ -12,8 +13,6 @@ from vswitchctl.model.views.health import Health, HealthView, libvirt_cause
 from vswitchctl.reconcile.handle import LoopHandle
 
 LIBVIRT_TIMEOUT = 2 * PROBE_TIMEOUT
-
-START_REMEDY = "Start libvirt: systemctl restart libvirtd (with modular daemons, restart virtqemud.socket)."
 
 
 def needs_libvirt(intent: Intent) -> bool:
@@ -38,8 +37,7 @@ def observe_libvirt(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Heal
             health=Health.DOWN,
             reason=f"libvirt at {uri} does not reply on host {snapshot.host} ({problem}). Running VMs keep "
             "their network, but no VM can start, stop or migrate",
-            remedy=" ".join(
-                (START_REMEDY, f"If {uri} is not the correct libvirt URI, set VSWITCHCTL_LIBVIRT_URIS.")
-            ),
+            remedy=f"Start libvirt: {restart_command()}. If {uri} is not the correct libvirt URI, set "
+            "VSWITCHCTL_LIBVIRT_URIS.",
             cause=libvirt_cause(snapshot.host),
         )

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.distribution import DNSMASQ, install_remedy, locate_program
 from vswitchctl.drivers.netns import enter, runs_in
 from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
@@ -76,11 +77,11 @@ _IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
 def find_dnsmasq() -> str:
     """Return the path of the dnsmasq program. Raises UserError if dnsmasq is not installed."""
-    program = shutil.which(PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
+    program = locate_program(PROGRAM)
     if program is None:
         raise UserError(
             "this host cannot serve DHCP and DNS, because dnsmasq is not installed",
-            "install dnsmasq: apt install dnsmasq-base",
+            install_remedy(DNSMASQ),
         )
     return program
 

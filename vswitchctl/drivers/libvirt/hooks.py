@@ -1,4 +1,4 @@
-"""Check that vswitchctl's libvirt hook scripts are installed.
+"""Check that vswitchctl's libvirt hook scripts are installed, and that they can run.
 
 The hooks keep VM traffic away from the host's IP stack while the daemon is not running.
 """
@@ -6,11 +6,34 @@ The hooks keep VM traffic away from the host's IP stack while the daemon is not 
 from __future__ import annotations
 
 import os
+from pathlib import Path
 from typing import Final
+
+from vswitchctl.distribution import locate_program
+from vswitchctl.model.state.libvirt_hooks import SELINUX_BOOLEAN, HookState
 
 HOOKS: Final = ("/etc/libvirt/hooks/network.d/vswitchctl", "/etc/libvirt/hooks/qemu.d/vswitchctl")
 
+HOOK_SOURCE: Final = Path(__file__).parents[2] / "etc/libvirt-hook"
 
-def missing_hooks() -> list[str]:
-    """Return the paths of the hooks that do not exist or are not executable."""
-    return [path for path in HOOKS if not os.access(path, os.X_OK)]
+SELINUX_FS: Final = Path("/sys/fs/selinux")
+
+
+def read_hook_state() -> HookState:
+    installed = tuple(path for path in HOOKS if os.access(path, os.X_OK))
+    return HookState(
+        installed=installed,
+        missing=tuple(path for path in HOOKS if path not in installed),
+        is_denied_by_selinux=_is_denied_by_selinux(),
+        lacks_tc=locate_program("tc") is None,
+    )
+
+
+def _is_denied_by_selinux() -> bool:
+    """Return whether SELinux enforces a policy that has the boolean for hooks, and the boolean is off."""
+    try:
+        is_enforcing = (SELINUX_FS / "enforce").read_text().startswith("1")
+        # The file has the current and the pending value (sel_read_bool in security/selinux/selinuxfs.c).
+        return is_enforcing and (SELINUX_FS / "booleans" / SELINUX_BOOLEAN).read_text().startswith("0")
+    except (FileNotFoundError, PermissionError):  # A confined user may not read the booleans.
+        return False

@@ -7,7 +7,7 @@ net/core/dev.c). The filters work without the daemon, and survive `nft flush rul
 The filters use a `clsact` qdisc, because Open vSwitch deletes the `ingress` qdisc of a new port
 (netdev_linux_set_policing in lib/netdev-linux.c).
 
-pyroute2 is not used, because it cannot encode classic BPF. The script scripts/debian/libvirt-hook contains a
+pyroute2 is not used, because it cannot encode classic BPF. The script vswitchctl/etc/libvirt-hook contains a
 copy of the BPF programs.
 """
 

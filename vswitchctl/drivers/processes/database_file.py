@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.distribution import OPEN_VSWITCH, install_remedy, locate_program
 from vswitchctl.errors import UserError
 from vswitchctl.settings import make_private
 from vswitchctl.time_scale import scaled
-
-OVS_PACKAGE: Final = (
-    "install Open vSwitch with your package manager (on Debian and Ubuntu: apt-get install "
-    "openvswitch-switch)"
-)
-
-_SBIN: Final = ":/usr/local/sbin:/usr/sbin:/sbin"
-"""The Open vSwitch daemons are installed in these directories, which a user's PATH may lack."""
 
 TOOL_TIMEOUT: Final = scaled(120.0)
 
@@ -29,9 +21,9 @@ CLUSTER_HEADER: Final = b"OVSDB CLUSTER "
 
 def find_program(name: str) -> str:
     """Return the path of an Open vSwitch program. Raises UserError if the program is not installed."""
-    path = shutil.which(name, path=os.environ.get("PATH", "") + _SBIN)
+    path = locate_program(name)
     if path is None:
-        raise UserError(f"'{name}' is not installed", OVS_PACKAGE)
+        raise UserError(f"'{name}' is not installed", install_remedy(OPEN_VSWITCH))
     return path
 
 

@@ -16,8 +16,8 @@ from typing import Final
 
 from ovs.unixctl.client import UnixctlClient
 
+from vswitchctl.distribution import OPEN_VSWITCH, install_remedy
 from vswitchctl.drivers.processes.database_file import (
-    OVS_PACKAGE,
     find_program,
     prepare_database,
     transact_file,
@@ -287,7 +287,9 @@ def _ovs_schema() -> Path:
     for path in OVS_SCHEMAS:
         if path.exists():
             return path
-    raise UserError(f"cannot find Open vSwitch's database schema at {OVS_SCHEMAS[0]}", OVS_PACKAGE)
+    raise UserError(
+        f"cannot find Open vSwitch's database schema at {OVS_SCHEMAS[0]}", install_remedy(OPEN_VSWITCH)
+    )
 
 
 def _ovs_version() -> str:

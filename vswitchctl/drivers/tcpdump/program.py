@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +9,7 @@ from contextlib import contextmanager
 from subprocess import DEVNULL, PIPE
 from typing import IO, Final, cast
 
+from vswitchctl.distribution import TCPDUMP, install_remedy, locate_program
 from vswitchctl.errors import UserError
 from vswitchctl.time_scale import scaled
 
@@ -19,9 +18,9 @@ FILTER_TIMEOUT: Final = scaled(10.0)
 
 def find_tcpdump() -> str:
     """Return the path of tcpdump. Raise UserError if tcpdump is not installed."""
-    path = shutil.which("tcpdump", path=os.pathsep.join((*os.get_exec_path(), "/usr/sbin")))
+    path = locate_program("tcpdump")
     if path is None:
-        raise UserError("tcpdump is not installed", "to install it, run: apt install tcpdump")
+        raise UserError("tcpdump is not installed", install_remedy(TCPDUMP))
     return path
 
 

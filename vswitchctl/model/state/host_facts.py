@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.libvirt_hooks import HookState
 from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import Foreign, Owner
 from vswitchctl.model.views.database import ClusterView
@@ -211,6 +212,7 @@ class HostFacts:
     - `unsupervised` is true if vswitchctl's processes would not be restarted after a crash.
     - `absent` holds the configured listen addresses that are missing on the host, by setting name.
     - `services` holds the error of each network's DHCP service, or '' if the service runs.
+    - `hooks` is the state of the libvirt hooks.
     """
 
     daemon: str
@@ -234,3 +236,4 @@ class HostFacts:
     absent: Mapping[str, str] = field(default_factory=dict)
     bonds: Mapping[Owner, BondState] = field(default_factory=dict)
     services: Mapping[Owner, str] = field(default_factory=dict)
+    hooks: HookState = field(default_factory=HookState)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from html import escape
 from typing import Final, Literal
 
+from vswitchctl.distribution import GRAPHVIZ, install_remedy
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import (
     Bridge,
@@ -99,7 +100,7 @@ def _run_graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
             check=False,
         )
     except FileNotFoundError as error:
-        remedy = "install Graphviz with 'apt-get install graphviz', or use the DOT output format instead"
+        remedy = f"{install_remedy(GRAPHVIZ)}, or use the DOT output format instead"
         raise UserError("cannot draw the picture, because Graphviz is not installed", remedy) from error
     except subprocess.TimeoutExpired as error:
         remedy = "use the DOT output format instead, and render the file with the Graphviz program 'sfdp'"

@@ -24,6 +24,7 @@ from vswitchctl.model.state.host_facts import (
     ForeignFacts,
     HostFacts,
 )
+from vswitchctl.model.state.libvirt_hooks import HookState
 from vswitchctl.model.state.resources import Device, Foreign, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.database import ClusterView, MemberView
@@ -254,6 +255,15 @@ def test_missing_helper_modules_matter_only_for_nat_on_the_kernel_datapath() -> 
     nat = replace(lacking, intent={"t": stored(load_text(POOL).require())})
     for facts, warnings in ((nat, 0), (replace(lacking, switch=kernel), 0), (replace(nat, switch=kernel), 1)):
         assert sum("nf_nat_ftp" in finding.found for finding in bad(facts)) == warnings
+
+
+def test_hooks_that_cannot_work_are_reported_only_if_they_are_installed() -> None:
+    obstacles = HookState(is_denied_by_selinux=True, lacks_tc=True)
+    assert bad(replace(healthy(), hooks=obstacles)) == []
+    assert bad(replace(healthy(), hooks=HookState(installed=("/hook",)))) == []
+    selinux, tc = bad(replace(healthy(), hooks=replace(obstacles, installed=("/hook",))))
+    assert selinux.level == "error" and "setsebool -P virt_hooks_unconfined on" in selinux.remedy
+    assert tc.level == "warning" and "iproute" in tc.remedy
 
 
 def test_a_libvirt_is_missed_only_where_there_are_virtual_machines() -> None:

@@ -1,0 +1,17 @@
+"""Name the systemd services of libvirt on this host: libvirtd, or the modular daemons."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+ROOT: Final = Path("/")
+
+_SIGNS_OF_MODULAR_DAEMONS: Final = ("run/libvirt/virtqemud-sock", "etc/systemd/system/*.wants/virtqemud.*")
+"""virtqemud is running or enabled. Being installed is no sign, because Fedora can install both kinds."""
+
+
+def restart_command() -> str:
+    """Return the command that starts or restarts libvirt, which then also looks for new hooks."""
+    is_modular = any(any(ROOT.glob(pattern)) for pattern in _SIGNS_OF_MODULAR_DAEMONS)
+    return f"systemctl restart {'virtnetworkd virtqemud' if is_modular else 'libvirtd'}"

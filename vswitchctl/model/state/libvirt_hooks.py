@@ -1,0 +1,21 @@
+"""The state of the libvirt hooks that protect the host while the daemon is not running."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+SELINUX_BOOLEAN: Final = "virt_hooks_unconfined"
+"""Fedora's policy lets virtnetworkd run a hook only with this boolean (policy/modules/contrib/virt.te)."""
+
+SELINUX_REMEDY: Final = f"allow libvirt to run hooks with 'setsebool -P {SELINUX_BOOLEAN} on'"
+
+
+@dataclass(frozen=True, slots=True)
+class HookState:
+    """The paths of the hooks, and the reasons why they cannot work. A hook must be executable to count."""
+
+    installed: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    is_denied_by_selinux: bool = False
+    lacks_tc: bool = False
