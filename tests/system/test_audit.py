@@ -55,6 +55,33 @@ def test_suggested_rules_keep_the_application_working_and_block_a_scan(stack: St
     check_audit_then_enforce(stack, tmp_path)
 
 
+def test_suggested_rules_allow_the_next_reply_to_a_multicast_request(stack: Stack, tmp_path: Path) -> None:
+    group = "239.255.255.250", 1900
+
+    def discover(client_port: int) -> None:
+        with (
+            socket_in("app", 4, socket.SOCK_DGRAM) as server,
+            socket_in("db", 4, socket.SOCK_DGRAM) as client,
+        ):
+            membership = socket.inet_aton(group[0]) + socket.inet_aton(address_of("app"))
+            server.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+            server.bind(("", group[1]))
+            client.bind((address_of("db"), client_port))
+            client.sendto(b"search", group)
+            server.sendto(b"found", server.recvfrom(100)[1])
+            assert client.recv(100) == b"found"
+
+    ports = 44558, 54437, 60400
+    apply(stack, tmp_path, tiers(db=DENY_ALL))
+    for port in ports:
+        discover(port)
+    assert_record(stack, "db", {f"out {group[0]} udp 1900": 3} | {f"in 10.2.0.12 udp {n}": 1 for n in ports})
+    result = stack.call("acl", "suggest", "db")
+    assert "changes with each use: udp from 10.2.0.12" in " ".join(result.stderr.split())
+    apply(stack, tmp_path, tiers((), db=DENY_ALL), result.stdout)
+    discover(33000)
+
+
 def sctp(source_port: int, destination_port: int, tag: int, chunk_type: int) -> bytes:
     """Return a valid INIT or INIT ACK (RFC 9260 section 3), because the kernel's conntrack checks it."""
     packet = struct.pack("!HHII", source_port, destination_port, tag, 0)

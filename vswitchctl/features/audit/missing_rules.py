@@ -24,7 +24,7 @@ ECHO_REQUEST_TYPES: Final = {(name, reply): request for (name, request), reply i
 
 
 class Service(NamedTuple):
-    """Traffic without its peer. `port` is a destination port, CLIENT_PORTS, an ICMP type or None."""
+    """Traffic without its peer. `port` is a destination port, a port range, an ICMP type or None."""
 
     direction: str
     protocol: str

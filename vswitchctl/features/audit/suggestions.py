@@ -10,6 +10,7 @@ from typing import Any
 import yaml
 
 from vswitchctl.features.acl.rule_matches import merge
+from vswitchctl.features.audit.changing_ports import Needs, cover_changing_ports
 from vswitchctl.features.audit.missing_rules import CLIENT_PORTS, CurrentRules, Place, Service
 from vswitchctl.features.audit.peer_names import PeerNames
 from vswitchctl.model.document.acl import MAX_RULES, PORT_PROTOCOLS, Peer
@@ -19,9 +20,6 @@ from vswitchctl.pipeline.audit_key import MAX_ENTRIES
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 from vswitchctl.topology.similar_names import list_some
-
-Needs = Mapping[tuple[Place, Service], Counter[str]]
-"""The recorded count of each peer address, for each service that lacks a rule."""
 
 
 def suggest_rules(
@@ -42,8 +40,9 @@ def suggest_rules(
             without_rule.append(entry)
         for need in missing or ():
             needs[need][entry.peer] += entry.count
+    covered = cover_changing_ports(needs)
     suggestions = sorted(
-        _merge_needs(topology, needs, names, wide=wide),
+        _merge_needs(topology, covered.needs, names, wide=wide),
         key=lambda new: (new.acl, new.position, "stateful" not in new.rule, new.text),
     )
     return AclAuditView(
@@ -57,6 +56,7 @@ def suggest_rules(
         suggestions=tuple(suggestions),
         warnings=(
             *_record_warnings(record, missing_hosts, without_rule),
+            *covered.warnings,
             *_rule_warnings(topology, end, suggestions),
         ),
         text="".join(f"{line}\n" for line in _acl_lines(topology, suggestions)),
@@ -97,7 +97,7 @@ def _merge_needs(
             peer = named if place.acl in with_names or not named.named else Peer(cidr=address)
             merged[place, shared, peer][service.port] += counts[address]
     for (place, service, peer), ports in merged.items():
-        rule = _build_rule(service, peer, (port for port in ports if isinstance(port, int)))
+        rule = _build_rule(service, peer, (port for port in ports if port is not None))
         if not place.stateful:
             rule["stateful"] = False
         yield SuggestedRuleView(
@@ -110,14 +110,15 @@ def _merge_needs(
         )
 
 
-def _build_rule(service: Service, peer: Peer, ports: Iterable[int]) -> dict[str, Any]:
+def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dict[str, Any]:
     rule: dict[str, Any] = {"direction": service.direction, "action": "allow"}
     if peer.named:
         rule["from" if service.direction == "in" else "to"] = peer.cidr or peer.named
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
-        ranges = merge((port, port) for port in ports)
-        rule["ports"] = [low if low == high else f"{low}-{high}" for low, high in ranges] or [CLIENT_PORTS]
+        bounds = (str(port).partition("-") for port in ports)
+        ranges = merge((int(low), int(high or low)) for low, _, high in bounds)
+        rule["ports"] = [low if low == high else f"{low}-{high}" for low, high in ranges]
     elif service.port is not None:
         rule["icmp_type"] = service.port
     return rule

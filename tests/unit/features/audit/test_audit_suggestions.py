@@ -100,6 +100,40 @@ def test_stray_packets_cause_a_warning_instead_of_a_rule() -> None:
     assert not view.suggestions and "10.1.0.5 belong to no connection" in view.warnings[0]
 
 
+DENY_UDP = [{"direction": "in", "action": "deny", "protocol": "udp"}]
+
+
+@pytest.mark.parametrize(
+    ("acl", "counts", "ports", "warning"),
+    [
+        (
+            DENY_ALL,
+            {5005: 1, 5007: 1, 44558: 1, 54437: 2, 60400: 1},
+            [5005, 5007, "32768-65535"],
+            "therefore",
+        ),
+        (DENY_ALL, {50000: 40, 50051: 9, 51820: 17}, [50000, 50051, 51820], ""),
+        (DENY_ALL, {53: 1, 123: 1, 161: 1, 5353: 1}, [53, 123, 161, 5353], ""),
+        (DENY_ALL, {44558: 1}, [44558], "only once"),
+        (DENY_ALL, {10002: 1, 14670: 1, 19008: 1}, [10002, 14670, 19008], "only once"),
+        (DENY_UDP, {44558: 1, 54437: 1, 60400: 1}, [44558, 54437, 60400], "only once"),
+    ],
+    ids=["client ports", "busy services", "rare services", "one client port", "RTP", "specific rule"],
+)
+def test_changing_ports_get_a_range_or_a_warning(
+    acl: list[dict[str, Any]], counts: dict[int, int], ports: list[object], warning: str
+) -> None:
+    entries = [
+        AuditEntryView(direction="in", peer="10.1.0.5", protocol="udp", port=port, kind="connection", count=n)
+        for port, n in counts.items()
+    ]
+    record = AuditRecordView(topology="tiers", interface="db:eth0", entries=entries)
+    view = suggest_rules(load_text(yaml.safe_dump(tiers(db=acl))).require(), record, {})
+    assert [(new.rule["ports"], new.count) for new in view.suggestions] == [(ports, sum(counts.values()))]
+    found = [text for text in view.warnings if "udp from 10.1.0.5" in text]
+    assert [warning in text for text in found] == [True] * bool(warning)
+
+
 def test_audit_mode_without_acls_is_refused() -> None:
     document = tiers()
     document["nodes"]["db"]["interfaces"]["eth0"]["audit"] = True
