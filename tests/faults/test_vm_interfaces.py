@@ -1,5 +1,6 @@
 """The rows of the table of faults for the interfaces of VMs."""
 
+import json
 from functools import partial
 
 import pytest
@@ -8,6 +9,7 @@ from tests.support.alerts import LONG_ENOUGH, assert_no_alert
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.problem_reports import ProblemReports
 from tests.support.lab.vm_lab import HOST, IPV4, IPV6, MAC, TOPOLOGY, VM, VmLab, running_vm_lab
+from tests.support.waiting import until
 
 TO_VM = BrokenPath(trace=("client", VM), verify=("shop", "--from", "client", "--to", VM))
 
@@ -107,6 +109,26 @@ def test_booting_vm_fires_no_alert_and_logs_no_error(lab):
     lab.configure_vm()
     assert_no_alert([booting] * SLOW_BOOT_MINUTES + [reports.clear_scrape()] * LONG_ENOUGH)
     assert not reports.lines(" ERROR ")
+
+
+def test_dhcp_can_be_traced_for_a_vm_without_an_address(lab):
+    def trace(*arguments):
+        return json.loads(lab.on(HOST, "vswitchctl", "trace", VM, *arguments, "--json").stdout)["sentence"]
+
+    def check_dhcp(fault):
+        until(lambda: fault in trace("client"), "other traces report the fault")
+        for port in ("67", "547"):
+            sentence = trace("--udp", port)
+            assert "DHCP and DNS service" in sentence and sentence.endswith("the reply comes back")
+
+    assert lab.in_vm("ip address flush eth0 scope global")
+    check_dhcp("has not obtained its DHCP lease")
+    assert lab.in_vm("ip address add 10.1.0.77/24 dev eth0")
+    check_dhcp("wrong address")
+    lab.virsh("domif-setlink", VM, MAC, "down")
+    until(lambda: "link is set to down" in trace("--udp", "67"), "the trace reports the link")
+    lab.virsh("domif-setlink", VM, MAC, "up")
+    lab.configure_vm()
 
 
 def test_vm_that_is_paused_or_shut_off_is_no_fault(lab):

@@ -297,6 +297,7 @@ def _build_health_view(
                 port=port.name,
                 larger_than=verdict.max_packet,
                 ip_version=verdict.ip_version,
+                spares_dhcp=verdict.lacks_address,
             )
             for port in ports
             if loses_packets

@@ -17,6 +17,7 @@ class Verdict:
 
     - `problem` describes the fault in a sentence that begins with 'the VM'.
     - `lacks_lease` is true if a stopped DHCP service would explain the fault.
+    - `lacks_address` is true if the VM's NIC works, but the VM does not use its address.
     - `max_packet` is the largest packet size that works, if only large packets are lost.
     - `ip_version` is 4 or 6 if only IPv4 or only IPv6 is affected.
     - `explained_by` lists the IDs of the possible root causes.
@@ -29,6 +30,7 @@ class Verdict:
     max_packet: int = 0
     ip_version: int = 0
     explained_by: tuple[str, ...] = ()
+    lacks_address: bool = False
 
     def reason(self, vm: str, host: str) -> str:
         """Return the problem text, with 'the VM' replaced by the names of the VM and its host."""
@@ -158,7 +160,8 @@ def judge_addresses(
                 problem = f"the VM still uses its former address {wrong} instead of {address}"
             else:
                 problem = f"the VM uses the wrong address {wrong} instead of {address}"
-            return Verdict(health, problem, _address_remedy(expected, address), ip_version=lost_version)
+            remedy = _address_remedy(expected, address)
+            return Verdict(health, problem, remedy, ip_version=lost_version, lacks_address=True)
     if expected.has_dhcp:
         problem = (
             f"the VM does not reply at its address {missing[0]}: the VM is still booting, has not obtained "
@@ -178,6 +181,7 @@ def judge_addresses(
         ),
         lacks_lease=expected.has_dhcp,
         ip_version=lost_version,
+        lacks_address=True,
     )
 
 

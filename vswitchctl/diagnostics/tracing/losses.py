@@ -52,9 +52,13 @@ class Losses:
     """Finds the faults on the path of one traced packet.
 
     `size` is the length of the IP packet, or 0 to ignore MTU faults. `ip_version` is 0 for a non-IP frame.
+    `dhcp_client` is the side of the packet, 'src' or 'dst', that works without its address.
     """
 
-    def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0) -> None:
+    def __init__(
+        self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0, dhcp_client: str = ""
+    ) -> None:
+        self._dhcp_client = dhcp_client
         self._ip_version = ip_version
         self._hosts = hosts
         self._source = source
@@ -77,12 +81,12 @@ class Losses:
 
     def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
         yield from self._up_to_step(exit_.step)
-        yield from self._at_port(exit_.bridge, exit_.port, exit_.step, self._network(exit_))
+        yield from self._at_port(exit_.bridge, exit_.port, exit_.step, self._network(exit_), side="dst")
         yield from self._at_next_hop(exit_)
 
     def _up_to_step(self, last: int) -> Iterator[Loss]:
         source, walk = self._source, self._walk
-        yield from self._at_port(source.bridge, source.port, -1, source.network)
+        yield from self._at_port(source.bridge, source.port, -1, source.network, side="src")
         new_nat_steps = {
             translation.step: translation for translation in walk.translations if translation.is_new
         }
@@ -99,9 +103,17 @@ class Losses:
                 yield from self._at_nat(step)
                 yield from self._at_failed_target(step, *new_nat_steps[step].after)
 
-    def _at_port(self, bridge: str, port: int, step: int, network: str, peer: str = "") -> Iterator[Loss]:
+    def _at_port(
+        self, bridge: str, port: int, step: int, network: str, peer: str = "", side: str | None = None
+    ) -> Iterator[Loss]:
+        """Yield the losses at a port. `side` is 'src' for the sender's port, and 'dst' for the receiver's."""
         name = self._hosts.names.port_names.get((bridge, port), "")
-        for fault in self._matching(self._faults(bridge).at_port.get((bridge, name), ()), network, peer):
+        blocks = (
+            block
+            for block in self._faults(bridge).at_port.get((bridge, name), ())
+            if not (block.blockage.spares_dhcp and side == self._dhcp_client)
+        )
+        for fault in self._matching(blocks, network, peer):
             yield Loss(fault, step, self._port_words(bridge, port, name))
 
     def _port_words(self, bridge: str, port: int, device: str) -> str:

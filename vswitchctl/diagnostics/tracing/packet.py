@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_interface, ip_network
+from typing import Literal
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
 from vswitchctl.diagnostics.tracing.entry import Sender
@@ -36,6 +37,12 @@ BROADCAST = "ff:ff:ff:ff:ff:ff"
 TTL = "64"
 """Traced packets have the default TTL of Linux (net.ipv4.ip_default_ttl)."""
 
+_DHCP_PORTS = (("68", "67"), ("546", "547"))
+"""The UDP ports of a DHCP client and its server (RFC 2131 section 4.1, RFC 8415 section 7.2)."""
+
+_WITHOUT_ADDRESS = ("0.0.0.0", "255.255.255.255")  # noqa: S104
+"""An IPv4 client without a lease sends from the first address, and receives at the second."""
+
 
 @dataclass(frozen=True)
 class Packet:
@@ -54,6 +61,16 @@ class Packet:
         if "ipv6_dst" in self.fields or "ipv6_src" in self.fields:
             return 6
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
+
+    @property
+    def dhcp_client(self) -> Literal["src", "dst", ""]:
+        """Return which side of the packet is a DHCP client that needs no leased address, or ''."""
+        for client, server in (("src", "dst"), ("dst", "src")):
+            ports = self.fields.get(f"udp_{client}"), self.fields.get(f"udp_{server}")
+            address = self.fields.get(f"nw_{client}") or self.fields.get(f"ipv6_{client}", "")
+            if ports in _DHCP_PORTS and (address in _WITHOUT_ADDRESS or _is_link_local(address)):
+                return "src" if client == "src" else "dst"
+        return ""
 
     def turned(self, source: Sender, to_mac: str) -> Packet:
         """Build the reply to this packet, with sender `source` and destination MAC address `to_mac`."""

@@ -245,9 +245,12 @@ def _trace_direction(
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
-    if (walk.translations or not source.network) and any(step.table == ACL_TO.id for step in walk.steps):
+    has_entered = (walk.translations or not source.network) and any(
+        step.table == ACL_TO.id for step in walk.steps
+    )
+    if has_entered or any(translation.side == "dst" for translation in walk.translations):
         goal = goal._replace(apart="")  # NAT or a trunk has led the packet into the destination's network.
-    losses = Losses(hosts, source, walk, packet.size, packet.ip_version)
+    losses = Losses(hosts, source, walk, packet.size, packet.ip_version, packet.dhcp_client)
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
         raise stopped_hosts[0]

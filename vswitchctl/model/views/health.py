@@ -74,6 +74,10 @@ class Blockage(View):
         0,
         description="The IP version of the lost packets. The other IP version is not affected by the fault.",
     )
+    spares_dhcp: bool = Field(
+        False,
+        description="True if a VM only lacks its address, so that it can still request a lease by DHCP.",
+    )
     larger_than: int = Field(
         0,
         description=(

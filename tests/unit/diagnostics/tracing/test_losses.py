@@ -11,6 +11,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
@@ -78,7 +79,7 @@ def routed_walk(nat_rule=SOURCE_RULE, is_new=True):
     return walk
 
 
-def place_of_loss(host, blockage, walk=None, size=0, ip_version=4):
+def place_of_loss(host, blockage, walk=None, size=0, ip_version=4, dhcp_client=""):
     fault = HealthView(
         topology="t", kind="uplink", name="x", health=Health.DOWN, reason="it is down", blocks=(blockage,)
     )
@@ -87,7 +88,7 @@ def place_of_loss(host, blockage, walk=None, size=0, ip_version=4):
     names = HostNames({"t": STORED}, {}, {}, PORTS, "hv1")
     hosts = TwoHosts(names, {cookie(ROUTER): ROUTER}, str, None, dict, faults)
     sender = Sender(STORED, "a:eth0", "br-1", 1)
-    loss = Losses(hosts, sender, walk or routed_walk(), size, ip_version).before_end("up")
+    loss = Losses(hosts, sender, walk or routed_walk(), size, ip_version, dhcp_client).before_end("up")
     return loss and loss.place
 
 
@@ -128,6 +129,26 @@ def test_a_missing_address_loses_only_the_packets_of_its_ip_version():
     blockage = Blockage(bridge="br-1", port="a0", ip_version=6)
     lost = [bool(place_of_loss("hv1", blockage, ip_version=version)) for version in (0, 4, 6)]
     assert lost == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("fields", "lost"),
+    [
+        ("nw_src=0.0.0.0 nw_dst=255.255.255.255 udp_src=68 udp_dst=67", [False, True]),
+        ("nw_src=10.1.0.1 nw_dst=255.255.255.255 udp_src=67 udp_dst=68", [True, False]),
+        ("ipv6_src=fe80::1 ipv6_dst=ff02::1:2 udp_src=546 udp_dst=547", [False, True]),
+        ("ipv6_src=fe80::2 ipv6_dst=fe80::1 udp_src=547 udp_dst=546", [True, False]),
+        ("nw_src=10.1.0.11 nw_dst=10.1.0.1 udp_src=68 udp_dst=67", [True, True]),
+        ("ipv6_src=fe80::1 ipv6_dst=fe80::2 udp_src=546 udp_dst=53", [True, True]),
+    ],
+    ids=["request", "reply", "IPv6 request", "IPv6 reply", "renewal", "DNS"],
+)
+def test_a_missing_address_spares_only_a_dhcp_client(fields, lost):
+    side = Packet(dict(field.split("=") for field in fields.split())).dhcp_client
+    ports = [("hv1", {"bridge": "br-1", "port": "a0"}), ("hv2", {"bridge": "br-2", "port": "eno1"})]
+    for spares_dhcp, expected in ((True, lost), (False, [True, True])):
+        blockages = [(host, Blockage(**port, spares_dhcp=spares_dhcp)) for host, port in ports]
+        assert [bool(place_of_loss(*place, dhcp_client=side)) for place in blockages] == expected
 
 
 def test_a_full_nat_pool_spares_floating_ips_and_open_connections():
