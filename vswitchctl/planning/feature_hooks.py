@@ -11,6 +11,7 @@ from typing import ClassVar, NamedTuple
 
 from vswitchctl.feature import Hooks
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedOvs
@@ -30,6 +31,8 @@ class HostCheck:
     topology: Topology
     """The part of the topology that runs on this host."""
     whole_topology: Topology
+    stored: Topology | None
+    """The whole topology before the change, or None if the topology is new."""
     facts: Facts
     ovs: ObservedOvs
     read_qdiscs: Callable[[], Mapping[str, str]]
@@ -38,6 +41,8 @@ class HostCheck:
     """Return the link speeds of the given devices, in bit/s."""
     read_max_meters: Callable[[str], int | None]
     """Return the highest meter ID of a datapath type, or None if the limit is not known yet."""
+    read_host_network: Callable[[], HostNetwork]
+    """Return the host's devices, with the bridges and veth peers that connect them."""
 
 
 class HostPlan(NamedTuple):

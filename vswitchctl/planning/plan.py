@@ -13,6 +13,7 @@ from vswitchctl.compiler.wiring import compile_tunnel_ends_and_uplinks
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.diagnostics.verification.impact import with_impact
+from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.prepared import Basis, Prepared
 from vswitchctl.memo import Latest, same
@@ -346,14 +347,17 @@ class Planner:
         devices = self._loop.netlink
         refuse_ingress_qdisc_loss(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
         refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
+        stored = intent.get(candidate.topology.name)
         check = HostCheck(
             topology=local_topology,
             whole_topology=candidate.topology,
+            stored=None if stored is None else stored.topology,
             facts=facts,
             ovs=ovs,
             read_qdiscs=live_reads.read(devices.qdiscs),
             read_speeds=live_reads.read(devices.speeds),
             read_max_meters=partial(self._read_max_meter_id, ovs, live_reads),
+            read_host_network=live_reads.read(read_host_network),
         )
         for hooks in self._features:
             hooks.refuse_on_host(check)

@@ -1,0 +1,119 @@
+"""Refuse a gateway, NAT or service address that a host already uses.
+
+The switch replies to ARP requests for these addresses, so it would take the host's traffic away. A network
+without an uplink is separate from the host's networks, and may use any address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from ipaddress import ip_address, ip_interface
+from typing import NamedTuple
+
+from vswitchctl.errors import Conflict
+from vswitchctl.model.document.nat import Range
+from vswitchctl.model.state.host_device import host_port
+from vswitchctl.model.state.host_network import HostNetwork
+from vswitchctl.model.state.resources import Device
+from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
+from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
+from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.nat import outer_ranges
+
+_NAT_USES = {"nat": "source NAT", "floating": "a floating IP", "forwards": "a port forward"}
+
+
+class Claim(NamedTuple):
+    """Addresses for which the switch replies in a network. `entity` and `use` say where they come from."""
+
+    network: str
+    version: int
+    addresses: Range
+    entity: str
+    use: str
+
+
+def _find_exits(topology: Topology) -> dict[str, set[str]]:
+    """Map each network that extends beyond the topology to the devices through which it does so."""
+    exits = dict[str, set[str]]()
+    for name, node in topology.nodes.items():
+        if type(node) is Uplink:
+            for network in filter(None, (node.network, *node.trunk)):
+                exits.setdefault(network, set()).update(node.interfaces)
+        elif type(node) is LinuxBridge and node.external:
+            exits.setdefault(node.network, set()).add(name)
+    return exits
+
+
+def _list_claims(topology: Topology, exits: Mapping[str, set[str]]) -> Iterator[Claim]:
+    def claim(network: str, text: str, use: str) -> Claim:
+        address = ip_address(text)
+        return Claim(network, address.version, Range(int(address), int(address)), f"networks/{network}", use)
+
+    for name, router in topology.routers.items():
+        for addresses, key in outer_ranges(router) if router.outside in exits else ():
+            yield Claim(router.outside or "", 4, addresses, f"routers/{name}", _NAT_USES[key])
+    for network in exits:
+        for gateway in topology.networks[network].gateway:
+            yield claim(network, gateway, "the gateway")
+        for service in service_addresses(topology, network):
+            yield claim(network, str(service.address), "the DHCP and DNS service")
+
+
+def _may_share_link(device: str, exits: set[str], host: HostNetwork) -> bool:
+    """Check whether a host device may be on the LAN of a network that has the devices `exits`.
+
+    The cabling is unknown, so only a device that leads to no NIC is certain to be elsewhere. Examples are
+    virbr0 and the host's port in another network.
+    """
+    interface = host.interface(device)
+    if interface is None or device in exits or interface.peer in exits:
+        return True
+    if interface.kind == "bridge":
+        ports = (port for port in host.interfaces if port.master == device)
+        return any(port.kind not in ("tun", "veth") or port.peer in exits for port in ports)
+    is_shared_nic = any(device == host_port(nic.name) for nic in host.interfaces)
+    return is_shared_nic or not (interface.owned or interface.peer)
+
+
+def find_taken_addresses(
+    topology: Topology, devices: Mapping[str, Device], read_host: Callable[[], HostNetwork]
+) -> Iterator[tuple[Claim, str, str]]:
+    """Yield each claim of an address that a host uses, with the address and the name of its user."""
+    exits = _find_exits(topology)
+    used = [(ip_interface(text).ip, name, "") for name in sorted(devices) for text in devices[name].addresses]
+    used += [
+        (ip_interface(host.address).ip, "", name) for name, host in topology.hosts.items() if host.address
+    ]
+    for claim in _list_claims(topology, exits):
+        for address, device, host in used:
+            if address.version != claim.version or int(address) not in claim.addresses:
+                continue
+            if host:
+                yield claim, str(address), f"host '{host}' uses it for its tunnels"
+            elif _may_share_link(device, exits[claim.network], read_host()):
+                yield claim, str(address), f"the host itself uses it on device '{device}'"
+
+
+def refuse_taken_addresses(check: HostCheck) -> None:
+    """Raise Conflict if a change takes an address of a host.
+
+    A conflict that is already stored does not block other changes, because it may have turned out harmless.
+    """
+    devices, read_host = check.facts.devices, cache(check.read_host_network)
+    taken = list(find_taken_addresses(check.whole_topology, devices, read_host))
+    stored = find_taken_addresses(check.stored, devices, read_host) if taken and check.stored else ()
+    known = {(claim.network, address) for claim, address, _ in stored}
+    for claim, address, user in taken:
+        if (claim.network, address) not in known:
+            raise Conflict(
+                (
+                    f"{claim.entity}: cannot use address {address} for {claim.use}, because {user}. The "
+                    "switch would reply for that address, and the host would lose its connections"
+                ),
+                f"choose an address that no other system in network '{claim.network}' uses",
+            )
+
+
+HOOKS = PlanHooks(refuse_on_host=refuse_taken_addresses)
