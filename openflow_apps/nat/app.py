@@ -17,25 +17,33 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import product
 
-from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, client_shares, translate
+from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, translate
 from openflow_apps.nat.fragments import fragment_flows
-from openflow_apps.nat.ftp_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
+from openflow_apps.nat.ftp_helpers import (
+    INBOUND,
+    OUTBOUND,
+    Direction,
+    available_helpers,
+    commit_with_helper,
+    helper_templates,
+    related_flows,
+)
 from openflow_apps.nat.outer_neighbours import outer_neighbour_flows, request_neighbour
+from openflow_apps.nat.path_mtu import oversized_flows, report_mtu
+from openflow_apps.nat.port_forwards import combining_flows, port_forward_flows
 from openflow_apps.routing.app import ANSWER_ARP, ANSWER_NEXT_HOP_ARP, ANSWER_PING, SEND_TO_ROUTER
 from openflow_apps.routing.next_hop import nat_address_learning_flow
 from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,
     FORWARD_RULE,
-    HELPERS,
     INSIDE_SOURCE_RULE,
     SOURCE_RULE,
     Helper,
     Range,
 )
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS
-from vswitchctl.model.switch import ForwardNat, NatHop, NextHop, Switch, SwitchNat
+from vswitchctl.model.switch import NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
     clear_in_port,
@@ -57,6 +65,7 @@ from vswitchctl.pipeline.tables import (
     NAT_IN_DONE,
     NAT_OUT,
     NAT_OUT_DONE,
+    NAT_TARGET,
     NEXT,
     NEXT_HOP,
     OUTER_KNOWN,
@@ -156,10 +165,6 @@ def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     yield _FROM_OUTSIDE(mark, **variables)
 
 
-def _available_helpers(router: SwitchNat) -> tuple[Helper, ...]:
-    return tuple(helper for helper in HELPERS if router.missing_modules.isdisjoint(helper.modules))
-
-
 @cache
 def _address_templates(
     direction: Direction, priority: int, mask: int, helpers: tuple[Helper, ...]
@@ -172,10 +177,11 @@ def _address_templates(
     addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
     match: Match = {**_OF_ROUTER, **(addresses if mask else {})}
     translation = nat(side, 4, Var("after"), None)
-    return (
-        Template(direction.table, priority, match, translate(translation, direction.done)),
-        *helper_templates(direction, priority, match, translation, helpers),
-    )
+    templates = [Template(direction.table, priority, match, translate(translation, direction.done))]
+    for helper in helpers:
+        commit = commit_with_helper(direction, translation, helper)
+        templates += helper_templates(direction, priority, match, helper, [commit])
+    return tuple(templates)
 
 
 def _fill_templates(
@@ -193,7 +199,7 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
     The lowest bits of the client's address select the pool address. Conntrack's 'persistent' flag is not
     used, because userspace conntrack ignores it (nat_range_hash in lib/conntrack.c, Open vSwitch 3.1).
     """
-    templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _available_helpers(router))
+    templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, available_helpers(router))
     mark = cookie(router.owner, SOURCE_RULE)
     for share in range(pool.shares):
         yield from _fill_templates(templates, mark, router, before=share, after=pool.paired_address(share))
@@ -202,7 +208,7 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
 def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
     number, zone = router.router, router.zone
-    floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, _available_helpers(router))
+    floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
     for floating_ip in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
         if router.answers or not floating_ip.pooled:
@@ -258,7 +264,7 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
     for address, length in router.inside:
         match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
-    floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, _available_helpers(router))
+    floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
     for floating_ip in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
         yield from _fill_templates(
@@ -269,7 +275,7 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
         match = {ROUTER: router.router, **IPV4, f.IPV4_DST: address}
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
     for forward in router.forwards:
-        yield from _port_forward_flows(router, forward)
+        yield from port_forward_flows(router, forward)
     yield _IN_KNOWN(mark, router=router.router, zone=router.zone)
     yield _IN_FAILED(mark, router=router.router)
 
@@ -320,29 +326,6 @@ def _address_and_mask(address: int, length: int) -> tuple[int, int]:
     return address, (1 << 32) - (1 << 32 - length)
 
 
-def _port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
-    """Yield the flows of a port forward for packets that are not fragments."""
-    mark = cookie(router.owner, FORWARD_RULE + forward.number)
-    source, destination = PORT_FIELDS[forward.protocol]
-    helpers = [
-        helper
-        for helper in _available_helpers(router)
-        if IP_PROTOCOL_NUMBERS[helper.protocol] == forward.protocol
-        and any(helper.port & mask == value for value, mask in forward.ports)
-    ]
-    for clients, translation, port in client_shares(forward, source):
-        match: Match = {**_OF_ROUTER, f.IP_PROTO: forward.protocol, f.IPV4_DST: forward.address, **clients}
-        actions = translate(translation, NAT_IN_DONE)
-        templates = [
-            Template(NAT_IN, SINGLE, {**match, destination: ports}, actions) for ports in forward.ports
-        ]
-        # Use an FTP or TFTP conntrack helper only if NAT does not change the server's port.
-        # The userspace datapath recognises FTP and TFTP by port number (get_alg_ctl_type in lib/conntrack.c).
-        usable = [helper for helper in helpers if port in (0, helper.port)]
-        templates += helper_templates(INBOUND, SINGLE, match, translation, usable)
-        yield from _fill_templates(templates, mark, router)
-
-
 def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
     """Yield the flows that reply to ARP requests and pings for a router's outside addresses.
 
@@ -373,12 +356,18 @@ class Nat:
         NAT_OUT_DONE,
         NAT_IN,
         NAT_FRAGMENTS,
+        NAT_TARGET,
         NAT_IN_DONE,
         OUTER_LEARNED,
         OUTER_KNOWN,
     )
     reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats")
-    answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.OUTER_NEIGHBOUR: request_neighbour})
+    answers: Mapping[int, Answer] = field(
+        default_factory=lambda: {
+            Opcode.OUTER_NEIGHBOUR: request_neighbour,
+            Opcode.TOO_LARGE_AFTER_NAT: report_mtu,
+        }
+    )
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield all NAT flows as one cached unit, which ignores the endpoints on inside networks."""
@@ -407,6 +396,8 @@ class Nat:
         shared_cookie = cookie(switch.nats[0].owner)
         yield _IN_DONE(shared_cookie)
         yield from related_flows(shared_cookie)
+        yield from combining_flows(switch.nats, shared_cookie)
+        routing = {router.number: router for router in switch.routers}
         for router in switch.nats:
             for hop in router.hops:
                 yield from _lookup_flows(router, hop)
@@ -414,6 +405,7 @@ class Nat:
             yield from _outbound_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
+            yield from oversized_flows(router, routing[router.router])
         # On the active gateway host, route the packets that standby hosts have forwarded for NAT.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
         for router in active_routers.values():

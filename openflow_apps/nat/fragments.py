@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.nat.conntrack_actions import IPV4, client_shares
+from openflow_apps.nat.conntrack_actions import IPV4
+from openflow_apps.nat.port_forwards import load_share, send_to_target
 from vswitchctl.model.document.nat import FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import SwitchNat
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, ct, ct_clear, load, translate_as_before
+from vswitchctl.pipeline.actions import ct, ct_clear, load, translate_as_before
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import ROUTER, ZONE, Bits
@@ -55,7 +56,7 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
             NAT_IN, REASSEMBLE, match, [ct_clear(), load(ZONE, router.zone), *passes], cookie=uncounted
         )
 
-    look_up = _translate(translate_as_before(), commit=False)
+    look_up = [ct_clear(), ct(ZONE, table=NAT_IN_DONE, translate=translate_as_before())]
     later: Match = {**udp, f.IP_FRAG: LATER_FRAGMENT}
     hold = [load(_FIRST_PASS, 0), *look_up]
     yield flow(NAT_FRAGMENTS, HOLD, {**later, f.PKT_MARK: (1, 1)}, hold, cookie=uncounted)
@@ -68,11 +69,7 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)
-        for clients, translation, _ in client_shares(forward, f.CT_TP_SRC):
-            for ports in forward.ports:
-                match = {**original, **clients, f.IPV4_DST: forward.address, f.CT_TP_DST: ports}
-                yield flow(NAT_FRAGMENTS, FORWARD, match, _translate(translation, commit=True), cookie=rule)
-
-
-def _translate(translation: Action, *, commit: bool) -> list[Action]:
-    return [ct_clear(), ct(ZONE, table=NAT_IN_DONE, commit=commit, translate=translation)]
+        actions = [*load_share(forward, f.CT_TP_SRC), ct_clear(), send_to_target(forward)]
+        for ports in forward.ports:
+            match = {**original, f.IPV4_DST: forward.address, f.CT_TP_DST: ports}
+            yield flow(NAT_FRAGMENTS, FORWARD, match, actions, cookie=rule)

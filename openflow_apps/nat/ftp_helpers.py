@@ -6,13 +6,14 @@ Only new connections get a helper. Otherwise, Linux would mistake replies to a c
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, translate
-from vswitchctl.model.document.nat import HELPER_MARK_BIT, Helper
+from vswitchctl.model.document.nat import HELPER_MARK_BIT, HELPERS, Helper
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS
+from vswitchctl.model.switch import SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct, ct_clear, load, translate_as_before
 from vswitchctl.pipeline.encode import Match, Template, flow
@@ -55,26 +56,35 @@ OUTBOUND = Direction(NAT_OUT, NAT_OUT_DONE, NAT_OUT_REPEATED)
 INBOUND = Direction(NAT_IN, NAT_IN_DONE, NAT_IN_REPEATED)
 
 
+def available_helpers(router: SwitchNat) -> tuple[Helper, ...]:
+    return tuple(helper for helper in HELPERS if router.missing_modules.isdisjoint(helper.modules))
+
+
+def commit_with_helper(direction: Direction, translation: Action, helper: Helper) -> Action:
+    """Return the action that commits a new control connection with its translation and its helper."""
+    return ct(
+        ZONE,
+        table=direction.done,
+        commit=True,
+        execute=[load(_HAS_HELPER, 1)],
+        helper=helper.port,
+        translate=translation,
+    )
+
+
 def helper_templates(
-    direction: Direction, priority: int, match: Match, translation: Action, helpers: Iterable[Helper]
-) -> Iterator[Template]:
-    """Yield the flow templates that attach the FTP and TFTP helpers to the connections of one NAT rule."""
+    direction: Direction, priority: int, match: Match, helper: Helper, commit: Sequence[Action]
+) -> tuple[Template, Template]:
+    """Return the templates that look up the control connections of one NAT rule, and `commit` new ones."""
+    protocol = IP_PROTOCOL_NUMBERS[helper.protocol]
+    control: Match = {**match, f.IP_PROTO: protocol, PORT_FIELDS[protocol][1]: helper.port}
+    opening: Match = {**control, f.CT_STATE: NEW_UNTRANSLATED, direction.repeated: 0}
     look_up = translate(translate_as_before(), direction.done, commit=False)
-    for helper in helpers:
-        protocol = IP_PROTOCOL_NUMBERS[helper.protocol]
-        control: Match = {**match, f.IP_PROTO: protocol, PORT_FIELDS[protocol][1]: helper.port}
-        yield Template(direction.table, priority + 1, control, look_up)
-        commit = ct(
-            ZONE,
-            table=direction.done,
-            commit=True,
-            execute=[load(_HAS_HELPER, 1)],
-            helper=helper.port,
-            translate=translation,
-        )
-        opening: Match = {**control, f.CT_STATE: NEW_UNTRANSLATED, direction.repeated: 0}
-        actions = [ct_clear(), load(direction.repeated, 1), commit]
-        yield Template(direction.done, priority + OPENING_OFFSET, opening, actions)
+    actions = [ct_clear(), load(direction.repeated, 1), *commit]
+    return (
+        Template(direction.table, priority + 1, control, look_up),
+        Template(direction.done, priority + OPENING_OFFSET, opening, actions),
+    )
 
 
 def related_flows(mark: int) -> Iterator[Flow]:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,15 +15,15 @@ from tempfile import mkdtemp
 import pytest
 
 from tests.support.lab.labs import Lab
+from tests.support.lab.releases import FIRST_RELEASE, PREVIOUS_RELEASE, installed
 from tests.support.migration.guests import INTENT, GuestLab
-from tests.support.paths import ROOT, TOPOLOGIES
+from tests.support.paths import TOPOLOGIES
 from tests.support.traffic.qdisc_drops import QdiscDrops
 from tests.support.waiting import until
 from vswitchctl.features.recovery.finished_migrations import SEAL_INTERVAL
 from vswitchctl.lab.lab import LABS
 from vswitchctl.model.state.migrated_vms import CLUSTER
 
-FIRST_RELEASE, PREVIOUS_RELEASE = "2fbbe77", "99821f47"
 PKI = "/var/lib/vswitchctl/pki"
 HOSTS = ("hv1", "hv2", "hv3")
 PINGS = {"hv1": ("red-1", "10.30.1.13"), "hv2": ("red-2", "10.30.1.11"), "hv3": ("red-3", "10.30.1.12")}
@@ -70,19 +68,6 @@ class Pings:
         ]
         excused = sum(host_drops.count() for host_drops in self._drops)
         assert len(lost) <= excused, f"only the attachment of a qdisc may lose a ping: {lost}"
-
-
-def installed(directory: Path, commit: str) -> Path:
-    """Install a release into a directory for PYTHONPATH."""
-    parts = ("pyproject.toml", "README.md", "LICENSE", "vswitchctl", "openflow_apps")
-    git = ["git", "-c", "safe.directory=*", "-C", str(ROOT), "archive", commit, *parts]
-    packed = subprocess.run(git, capture_output=True, check=True).stdout
-    source = directory / "source"
-    source.mkdir()
-    subprocess.run(["tar", "-x", "-C", source], input=packed, check=True)
-    pip = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-build-isolation", "--no-index"]
-    subprocess.run([*pip, "--target", directory / "release", source], check=True)
-    return directory / "release"
 
 
 def convert_the_cluster(lab: Lab) -> None:

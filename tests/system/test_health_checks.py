@@ -12,7 +12,9 @@ from tests.support.daemon.stack import Stack
 from tests.support.installed.sockets import connect, listen, open_socket
 from tests.support.scenarios.health_checks import (
     ADDRESS,
+    BUCKETS,
     CLIENT,
+    CLIENT_ADDRESS,
     HTTP_CHECKED,
     NAMESPACES,
     TARGETS,
@@ -22,12 +24,14 @@ from tests.support.scenarios.health_checks import (
     assert_targets_within_five_seconds,
     balanced,
     check_failure_and_return,
+    check_waiting_clients_are_freed,
     repair_all,
     replying_targets,
     wait_for_targets,
 )
 from tests.support.traffic.frames import packet_socket
 from tests.support.waiting import until
+from vswitchctl.pipeline.client_shares import port_offset
 
 pytestmark = pytest.mark.both_datapaths
 
@@ -37,7 +41,8 @@ SPY_INTERFACE = "{network: web, ip: 10.1.0.9/24, port_security: false}"
 SPY = f"{{kind: namespace, tenant: shop, interfaces: {{eth0: {SPY_INTERFACE}}}}}"
 TEXT = TOPOLOGY.replace("links:\n", f'  spy: {SPY}\nlinks:\n  - {{ends: ["spy:eth0", br-web]}}\n')
 TEXT = TEXT.replace("10.1.0.12/24,", "10.1.0.12/24, audit: true,")
-TRACE = ("trace", "wan-out", ADDRESS, "--tcp", "80", "--packet", "tcp,nw_src=198.51.100.1,tcp_src=40000")
+PACKET = f"tcp,nw_src={CLIENT_ADDRESS},tcp_src={40000 + port_offset(CLIENT_ADDRESS, 0, BUCKETS)}"
+TRACE = ("trace", "wan-out", ADDRESS, "--tcp", "80", "--packet", PACKET)
 """The source port selects the first bucket, which belongs to web1."""
 
 
@@ -68,6 +73,12 @@ def wait_for_probes(server: WebServer, count: int) -> None:
 @pytest.mark.default
 def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
     check_failure_and_return(servers)
+
+
+def test_clients_that_wait_for_a_silent_target_reach_another_target(shared: Stack, servers: Servers) -> None:
+    searches = shared.log().count("that waited for a failed target")
+    check_waiting_clients_are_freed(servers)
+    assert shared.log().count("that waited for a failed target") > searches
 
 
 @pytest.mark.alone

@@ -49,7 +49,8 @@ def test_a_stored_topology_above_a_limit_runs_and_can_be_rolled_back_to(stack: S
         return int(stack.ofctl("dump-aggregate", "br").rpartition("flow_count=")[2])
 
     # The database does not check the limits, so this stores the topology as an earlier release did.
-    large = with_nat(site(2), forwards=[{"port": "1-65534", "protocol": "udp", "to": ["a0"] * 600}])
+    forwards = [{"port": port, "protocol": "udp", "to": ["a0"] * 600} for port in range(1, 31)]
+    large = with_nat(site(2), forwards=forwards)
     remote = Settings(run_dir=stack.run_dir, state_dir=stack.state_dir).private_intent_remote
     (host,) = stack.json("show", "hosts")
     with closing(Client(remote, host=host["name"], timeout=PATIENCE)) as database:

@@ -670,6 +670,7 @@ class ForwardNat(NamedTuple):
     - `ports` contains the outside ports to match, as (value, mask) pairs.
     - `targets` contains the inside (address, port) pairs. Port 0 keeps the packet's destination port.
     - `failed` contains the targets that fail their health check.
+    - `by_address` is true if only the client's address selects the target.
     """
 
     number: int
@@ -678,6 +679,7 @@ class ForwardNat(NamedTuple):
     ports: tuple[tuple[int, int], ...]
     targets: tuple[tuple[int, int], ...]
     failed: frozenset[tuple[int, int]] = frozenset()
+    by_address: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,7 @@ __all__ = [
     "dec_ttl",
     "drop",
     "encoded",
+    "hash_source_address",
     "in_port",
     "learn",
     "load",
@@ -81,6 +82,7 @@ _OUTPUT, _PUSH_VLAN, _POP_VLAN, _SET_QUEUE, _DEC_TTL, _SET_FIELD, _EXPERIMENTER 
     0xFFFF,
 )
 _MOVE, _LOAD, _RESUBMIT_TABLE, _OUTPUT_REG, _LEARN, _CONJUNCTION, _CT, _LEARN2 = 6, 7, 14, 15, 16, 34, 35, 45
+_MULTIPATH = 10
 _OUTPUT_TRUNC, _CONTROLLER, _CLONE, _CT_CLEAR, _NAT, _CHECK_PKT_LARGER = 39, 37, 42, 43, 36, 49
 """The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions."""
 
@@ -355,6 +357,17 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
         )
     body = (*number(2, length, limit=0xFFFF), _u16(into.offset) + _u32(into.field.action_header))
     return Action("check_pkt_larger", _encode_nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
+
+
+_HASH_NW_SRC, _MODULO_N = 4, 0
+"""The input and the algorithm of a multipath action (NX_HASH_FIELDS_NW_SRC and NX_MP_ALG_MODULO_N)."""
+
+
+def hash_source_address(count: int, into: Bits) -> Action:
+    """Store a hash of the source IP address in `into`, as a number below `count` (multipath)."""
+    body = _u16(_HASH_NW_SRC, 0, 0, _MODULO_N, count - 1) + bytes(6) + _u16(into.offset << 6 | into.width - 1)
+    parts = _encode_nicira(_MULTIPATH, body, _u32(into.field.action_header))
+    return Action("multipath", parts, frozenset({into.name}))
 
 
 def ct_clear() -> Action:

@@ -173,6 +173,14 @@ def _check_pkt_larger(action: bytes) -> str:
     return f"check_pkt_larger({length})->{_subfield(header, offset, 1)}"
 
 
+def _multipath(action: bytes) -> str:
+    """Decode a multipath action. Raises KeyError unless it hashes the source address with modulo_n."""
+    fields, basis, algorithm, max_link, argument, packed, header = unpack_from(">HH2xHHI2xHI", action, 10)
+    if (fields, algorithm) != (4, 0):
+        raise KeyError(fields)
+    return f"multipath(nw_src,{basis},modulo_n,{max_link + 1},{argument},{_ofs_nbits(header, packed)})"
+
+
 def _learn(action: bytes, specs_at: int = 32) -> str:
     idle, hard, priority, cookie, flags, table = unpack_from(">HHHQHB", action, 10)
     limit = unpack_from(">I", action, 32)[0] if specs_at > 32 else 0
@@ -222,6 +230,7 @@ _ACTIONS: dict[int, Callable[[bytes], str]] = {
 _NICIRA: dict[int, Callable[[bytes], str]] = {
     6: _move,
     7: _load,
+    10: _multipath,
     14: _resubmit,
     15: _output_reg,
     16: _learn,

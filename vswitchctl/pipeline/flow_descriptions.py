@@ -299,6 +299,10 @@ _ACTION_FORMATTERS = (
         re.compile(r"check_pkt_larger\((\d+)\)->.*"),
         lambda match, _: f"set flag {TOO_LARGE.name} if the packet exceeds {int(match[1]) - ETHERNET} bytes",
     ),
+    (
+        re.compile(r"multipath\(nw_src,\d+,modulo_n,(\d+),.*"),
+        lambda match, _: f"select one of {match[1]} shares by the source address",
+    ),
     (re.compile(r"dec_ttl$"), lambda match, _: "decrement TTL"),
     (re.compile(r"set_field:(.*)->(\w+)$"), lambda match, _: f"set {match[2]} to {match[1]}"),
 )

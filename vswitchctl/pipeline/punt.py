@@ -79,6 +79,8 @@ class Opcode(IntEnum):
     """The router has no route to the packet's destination."""
     TOO_LARGE = 7
     """The packet exceeds the MTU of the network that it is routed to."""
+    TOO_LARGE_AFTER_NAT = 11
+    """The packet comes from outside a NAT router, and exceeds the MTU of its inside network."""
     NEXT_HOP = 5
     """The MAC address of a next hop or a virtual IP is unknown or out of date."""
     OUTER_NEIGHBOUR = 10

@@ -51,6 +51,7 @@ __all__ = [
     "NAT_IN_DONE",
     "NAT_OUT",
     "NAT_OUT_DONE",
+    "NAT_TARGET",
     "ND_ANSWER",
     "NEIGHBOUR",
     "NEXT",
@@ -380,8 +381,8 @@ NAT_IN_DONE = Table(
     58,
     "nat_in_done",
     matches=_CONTROL_CONNECTION | {"router", "ct_state", "nw_dst", "tcp_src", "udp_src", "nat_in_repeated"},
-    sets=_COMMIT_AGAIN | {"nat_in_repeated"},
-    next=frozenset({"nat_in_done", "route"}),
+    sets=_COMMIT_AGAIN | {"nat_in_repeated", "scratch"},
+    next=frozenset({"nat_in_done", "nat_target", "route"}),
     purpose=(
         "After destination NAT, this table sends translated packets to the virtual router. The table "
         "drops untranslated packets."
@@ -497,8 +498,8 @@ NAT_IN = Table(
     "nat_in",
     matches=frozenset({"router", "dl_type", "nw_src", "nw_dst", "nw_proto", "ip_frag"})
     | {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")},
-    sets=frozenset({"zone", "ct_clear", "ct", "pkt_mark"}),
-    next=frozenset({"nat_fragments", "nat_in_done"}),
+    sets=frozenset({"zone", "ct_clear", "ct", "pkt_mark", "scratch"}),
+    next=frozenset({"nat_fragments", "nat_target", "nat_in_done"}),
     purpose=(
         "This table applies destination NAT if the packet's destination is an outside address of a router."
     ),
@@ -508,8 +509,8 @@ NAT_FRAGMENTS = Table(
     "nat_fragments",
     matches=frozenset({"router", "dl_type", "nw_dst", "nw_proto", "ip_frag", "pkt_mark"})
     | {"ct_state", "ct_nw_proto", "ct_tp_src", "ct_tp_dst"},
-    sets=frozenset({"ct_clear", "ct", "pkt_mark"}),
-    next=frozenset({"nat_in_done"}),
+    sets=frozenset({"ct_clear", "ct", "pkt_mark", "scratch"}),
+    next=frozenset({"nat_target", "nat_in_done"}),
     purpose="This table selects the port forward for a fragmented UDP datagram after its reassembly.",
 )
 L2_LEARNING = Table(
@@ -735,6 +736,14 @@ AUDIT_RECORD = Table(
     purpose="Counts the traffic that the ACLs of an interface in audit mode would deny.",
     learned=True,
 )
+NAT_TARGET = Table(
+    129,
+    "nat_target",
+    matches=frozenset({"router", "dl_type", "nw_proto", "scratch", "nat_in_repeated"}),
+    sets=frozenset({"scratch", "ct", "ct_mark"}),
+    next=frozenset({"nat_target", "nat_in_done"}),
+    purpose="Selects one of the targets of a port forward, by the client's address and source port.",
+)
 
 _COPY = frozenset({"in_port", "queue", "network", "out_port"})
 MIRROR_FROM = Table(
@@ -784,6 +793,7 @@ TABLES: tuple[Table, ...] = (
     *(CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO),
     *(QOS_TO, QOS_TO_PACKETS, OUTPUT, LAN_TO, PUNT),
     *(AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD),
+    NAT_TARGET,
     *MIRROR_TABLES,
 )
 

@@ -97,6 +97,7 @@ class _MonitoredGenerator(Generator):
         )
         forward["to"] = [interface_name(first.target), interface_name(second)]
         forward["check"] = self.random.choice(("tcp", "/healthz"))
+        forward["affinity"] = self.random.choice(("none", "client"))
 
     def ensure_sender(self, candidates: Sequence[Station]) -> None:
         """Let one of the candidates misbehave, unless one of them already does."""

@@ -15,6 +15,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.installed.sockets import assert_echoes, listen, open_socket
 from tests.support.scenarios.outsiders import outsider
 from tests.support.waiting import until
+from vswitchctl.pipeline.client_shares import port_offset
 from vswitchctl.time_scale import scaled
 
 TOPOLOGY = """
@@ -59,7 +60,7 @@ ADDRESS, HTTP_CHECKED, TCP_CHECKED = "198.51.100.10", 80, 81
 TARGETS = frozenset({"web1", "web2", "web3"})
 NAMESPACES = Path("/run/netns")
 CLIENT = NAMESPACES / "isp"
-BUCKETS = 16
+CLIENT_ADDRESS, BUCKETS = "198.51.100.1", 16
 
 IP_MINTTL = 21
 """The socket option from linux/in.h. Linux silently drops TCP segments with a lower TTL (RFC 5082)."""
@@ -125,13 +126,13 @@ class WebServer:
 
 @contextmanager
 def _client_sockets(client: Path) -> Iterator[list[socket.socket]]:
-    """Yield one socket for each bucket of a port forward. Bits 1 to 4 of the port select the bucket."""
+    """Yield one socket for each bucket of a port forward. They are in order for `CLIENT_ADDRESS`."""
     first_port = next(_port_blocks)
     with ExitStack() as stack:
         sockets = [stack.enter_context(open_socket(client)) for _ in range(BUCKETS)]
         for bucket, connection in enumerate(sockets):
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            connection.bind(("", first_port + 2 * bucket))
+            connection.bind(("", first_port + port_offset(CLIENT_ADDRESS, bucket, BUCKETS)))
         yield sockets
 
 
@@ -180,6 +181,14 @@ def lasting_connections(client: Path, port: int, buckets: slice = slice(None)) -
         yield
         for connection in sockets[buckets]:
             assert_echoes(connection, "after")
+
+
+def check_waiting_clients_are_freed(servers: dict[str, WebServer]) -> None:
+    """Connect while a target is silent and still in use. Each repeated SYN has the same source port."""
+    with lasting_connections(CLIENT, HTTP_CHECKED):
+        servers["web1"].silence()
+        assert replying_targets(CLIENT, HTTP_CHECKED) == {"web2", "web3"}
+        servers["web1"].repair()
 
 
 @contextmanager

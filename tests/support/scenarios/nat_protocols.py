@@ -17,6 +17,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import FAR, outside
 from tests.support.traffic.frames import socket_in, udp
 from tests.support.traffic.pings import until_pinged
+from vswitchctl.pipeline.client_shares import port_offset
 
 TOPOLOGY = """
 name: protocols
@@ -90,6 +91,12 @@ def applied(stack: Stack, folder: Path) -> Iterator[Path]:
         until_pinged(OPEN, FAR, "the site's router is resolved")
         yield file
         stack.cli("destroy", "protocols", "--yes")
+
+
+def _port_for_target(client: str, position: int) -> int:
+    """Return an unused port from which a client reaches the first or the second target of the port range."""
+    address = {"isp": "198.51.100.1", CLIENT: "198.51.100.21"}.get(client, FAR)
+    return next(_unused_ports) + port_offset(address, position, 2)
 
 
 def udp_socket(namespace: str, port: int = 0) -> socket.socket:
@@ -214,12 +221,12 @@ def _send_fragments(namespace: str, source_port: int, port: int, order: Sequence
 
 def check_fragments(client: str, order: Sequence[int]) -> None:
     """Open connections with a fragmented datagram, to one port and to both targets of a port range."""
-    for port, port_bits, target, target_port in (
+    for port, share, target, target_port in (
         (500, 0, SERVER, 5000),
         (5001, 0, SERVER, 5001),
-        (5002, 2, CLIENT, 5002),
+        (5002, 1, CLIENT, 5002),
     ):
-        source_port = next(_unused_ports) + port_bits
+        source_port = _port_for_target(client, share)
         with udp_socket(client, source_port) as sender, udp_socket(target, target_port) as receiver:
             _send_fragments(client, next(_unused_ports), 5003, order)  # This port is not forwarded.
             _send_fragments(client, source_port, port, order)
@@ -247,8 +254,8 @@ def check_mapping_and_filtering() -> None:
 
 def check_icmp_errors(client: str, server: str, address: str) -> None:
     """Check that 'port unreachable' arrives in both directions, and that the error keeps the mapping."""
-    with udp_socket(client) as sender:
-        port = sender.getsockname()[1]
+    port = _port_for_target(client, 0)
+    with udp_socket(client, port) as sender:
         _check_refused(sender, (address, 5000))
     with udp_socket(server, 5000) as receiver:
         with udp_socket(client, port) as sender:

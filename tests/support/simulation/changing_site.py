@@ -33,7 +33,7 @@ class ChangingSite:
         self.places = {vm: vm // 3 % hosts for vm in range(vms)}
         self.settings: dict[int, dict[str, Any]] = {}
         self.migrating: set[int] = set()
-        self.port = 80
+        self.port, self.affinity = 80, "none"
         self._previous: Topology | None = None
 
     def topology(self) -> Topology:
@@ -55,7 +55,10 @@ class ChangingSite:
             "nat": "10.3.0.2",
             "routes": [{"to": "default", "via": "10.3.0.254"}],
             "floating": {"10.3.0.3": "web/vm0"},
-            "forwards": [{"protocol": "tcp", "port": 80, "to": "db/vm1:8080"}],
+            "forwards": [
+                {"protocol": "tcp", "port": 80, "to": "db/vm1:8080"},
+                {"port": 81, "to": ["db/vm1:8080", "db/vm1:8081"], "affinity": self.affinity},
+            ],
         }
         routes = [{"to": "default", "via": "10.3.0.10"}, {"to": "10.9.0.0/24", "via": "10.2.0.10"}]
         routers = {"edge": edge, "lab": {"networks": ["lab"], "nat": "10.3.0.4", "routes": routes}}
@@ -104,6 +107,7 @@ def random_versions(seed: int, count: int) -> Iterator[tuple[Stored, Facts]]:
                 site.migrating ^= {vm}
             case 4:
                 site.port += 1
+                site.affinity = "client" if site.port % 2 else "none"
                 runtime["failed"] = frozenset({("br0", random.choice(["br1", "rack-br0"]))})
             case _:
                 choices: list[dict[str, Any]] = [

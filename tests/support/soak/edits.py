@@ -174,9 +174,8 @@ def change_port_forward(document, generate):
         ]
         router["forwards"] = [one for one in router.get("forwards", ()) if int(one["port"]) != port]
         if generate.chance(0.8):
-            router["forwards"].append(
-                {"port": port, "to": targets, "check": generate.rng.choice((None, "tcp"))}
-            )
+            check, affinity = generate.rng.choice((None, "tcp")), generate.rng.choice(("none", "client"))
+            router["forwards"].append({"port": port, "to": targets, "check": check, "affinity": affinity})
 
 
 @edit(4)

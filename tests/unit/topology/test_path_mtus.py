@@ -12,6 +12,7 @@ from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.pipeline.tables import MTU
 from vswitchctl.topology.graph.mtu import find_routed_mtu_limits, network_mtus
+from vswitchctl.topology.load import load_text
 from vswitchctl.topology.validate import validate
 
 
@@ -99,8 +100,16 @@ def test_only_where_mtus_differ_there_are_flows_for_it() -> None:
         ({"web": 9000, "wan": 1500}, {"web": "", "wan": ""}, 9000, {"wan": 1500}),
         ({"web": 1500, "wan": 1500}, {"web": "", "wan": ""}, 1500, {}),
         ({"web": 1500, "wan": 1500}, {"web": "x", "wan": "y"}, 1450, {}),
+        ({"web": 1400, "wan": 1500}, {"web": "", "wan": ""}, 1400, {"web": 1400}),
+        ({"web": 1500, "wan": 1500}, {"web": "xy", "wan": "x"}, 1450, {"web": 1450}),
     ],
-    ids=["large packets inside", "all the same", "the way out by a tunnel"],
+    ids=[
+        "large packets inside",
+        "all the same",
+        "the way out by a tunnel",
+        "narrow inside",
+        "overlay inside",
+    ],
 )
 def test_packets_fit_the_outer_network_of_nat(
     mtus: dict[str, int], at: dict[str, str], carried: int, measured: dict[str, int]
@@ -112,3 +121,21 @@ def test_packets_fit_the_outer_network_of_nat(
     assert network_mtus(made)["web"] == carried
     assert find_routed_mtu_limits(made)("x" if at["web"] else "") == measured
     assert bool(measuring(made, "x" if at["web"] else "")) == bool(measured)
+
+
+@pytest.mark.parametrize("router", ["networks: [web, lan]", "networks: web, outside: lan, nat: 10.2.0.9"])
+def test_systems_behind_an_uplink_send_the_declared_mtu(router: str) -> None:
+    made = load_text(f"""
+name: t
+hosts: {{x: {{address: 192.0.2.1}}, y: {{address: 192.0.2.2}}, z: {{address: 192.0.2.3}}}}
+networks:
+  web: {{subnets: 10.1.0.0/24, gateway: 10.1.0.1}}
+  lan: {{subnets: 10.2.0.0/24, gateway: 10.2.0.1}}
+routers: {{r: {{{router}, routes: {{to: default, via: 10.2.0.2}}}}}}
+nodes:
+  fabric: {{kind: overlay, hosts: all}}
+  rack: {{kind: lan, hosts: [x, y], interface: eno1, trunk: {{lan: 10}}}}
+  a: {{kind: namespace, bridge: br-z, interfaces: {{eth0: {{network: web, ip: 10.1.0.11/24}}}}}}
+""").require()
+    assert network_mtus(made) == {"web": 1450, "lan": 1450}
+    assert [find_routed_mtu_limits(made)(host) for host in "xyz"] == [{"web": 1450}, {"web": 1450}, {}]

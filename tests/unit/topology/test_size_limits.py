@@ -88,19 +88,19 @@ def test_a_large_file_may_use_aliases_in_every_entry() -> None:
 
 
 def many_forwards() -> Data:
-    forwards = [{"port": "1-65534", "address": f"100.0.1.{last}", "to": ["a0"] * 64} for last in range(1, 9)]
+    forwards = [{"port": "1-65534", "address": f"100.0.1.{last}", "to": ["a0"] * 128} for last in range(1, 9)]
     return with_nat(site(), forwards=forwards)
 
 
 def many_routers() -> Data:
-    data = forwarding_all_ports(256)
+    data = forwarding_all_ports(512)
     data["networks"]["other"] = {"tenant": "red", "subnets": "11.0.0.0/24", "gateway": "11.0.0.1"}
     data["nodes"]["b0"] = namespace_in("other")
     data["links"].append({"ends": ["b0:eth0", "br"]})
     second = {
         "networks": ["other"],
         "nat": "100.0.0.11",
-        "forwards": [{"port": "1-65534", "to": ["b0"] * 256}],
+        "forwards": [{"port": "1-65534", "to": ["b0"] * 512}],
     }
     data["routers"]["second"] = data["routers"]["r"] | second
     return data
@@ -192,6 +192,7 @@ def test_a_site_with_a_thousand_balanced_ports_is_accepted(api: Served) -> None:
     ("port", "targets", "protocol"), [("80", 1, "tcp"), ("1000-1999", 3, "tcp"), ("5-99", 17, "udp")]
 )
 def test_the_counted_flows_are_the_flows_that_are_compiled(port: str, targets: int, protocol: str) -> None:
+    from vswitchctl.compiler.port_masks import port_masks
     from vswitchctl.features.nat.flow_budget import count_forward_flows
 
     def compile_flows(data: Data) -> int:
@@ -202,8 +203,10 @@ def test_the_counted_flows_are_the_flows_that_are_compiled(port: str, targets: i
     data = with_nat(site(targets), forwards=[forward])
     (declared,) = Topology.model_validate(data).routers["r"].forwards
     counted = count_forward_flows(declared)
-    # UDP has a copy of each flow and five more flows for fragments. Port 69 adds two flows to 32 shares.
-    uncounted = counted + 5 + 2 * 32 if protocol == "udp" else 0
+    # The count omits one flow if there are several targets, and two shared flows for each bit of a share.
+    uncounted = {1: 0, 3: 1 + 2 * 4, 17: 1 + 2 * 5}[targets]
+    if protocol == "udp":  # Fragments need five flows, and one for each port mask. Port 69 needs 2 + 32.
+        uncounted += 5 + len(list(port_masks([port]))) + 2 + 32
     assert counted + uncounted == compile_flows(data) - compile_flows(with_nat(site(targets)))
 
 
@@ -217,7 +220,7 @@ def store_unchecked(api: Served, data: Data) -> None:
 
 
 def test_a_node_cannot_multiply_the_flows_of_forwards(api: Served) -> None:
-    data = forwarding_all_ports(256)
+    data = forwarding_all_ports(512)
     data["nodes"]["far"] = {"kind": "bridge"}
     data["links"].append({"ends": ["br", "far"]})
     store_unchecked(api, data)
@@ -231,9 +234,9 @@ def test_a_node_cannot_multiply_the_flows_of_forwards(api: Served) -> None:
 
 
 def test_a_stored_topology_above_a_limit_can_be_edited_but_cannot_grow(api: Served) -> None:
-    store_unchecked(api, forwarding_all_ports(600))
-    assert plan(api, forwarding_all_ports(600) | {"description": "edited"}).status_code == 200
-    assert TOO_MANY_FORWARD_FLOWS in plan(api, forwarding_all_ports(601)).text
+    store_unchecked(api, forwarding_all_ports(1100))
+    assert plan(api, forwarding_all_ports(1100) | {"description": "edited"}).status_code == 200
+    assert TOO_MANY_FORWARD_FLOWS in plan(api, forwarding_all_ports(1101)).text
 
 
 def test_the_list_of_errors_ends_at_its_limit() -> None:

@@ -292,9 +292,9 @@ CATALOG: Final[dict[str, Noun]] = {
         _create_reader("/nat"),
         (
             *("router", "topology", "kind", "outside", "address", "port", "target", "inside"),
-            *("check", "state", "health", "source"),
+            *("check", "affinity", "state", "health", "source"),
         ),
-        optional=("port", "inside", "check"),
+        optional=("port", "inside", "check", "affinity"),
         cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
         names=_nat_names,
         no_match=(

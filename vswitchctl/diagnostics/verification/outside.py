@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from functools import cache, cached_property
 from ipaddress import IPv4Address, ip_interface
@@ -34,6 +35,7 @@ class NatPath(NamedTuple):
     - `peer` is an external address that the ACLs allow, and is the router's next hop if possible.
     - `traffic` is a test packet that the endpoint's ACLs allow.
     - `service` is set only for port forwarding, for example to 'tcp 8080'.
+    - `clients` has ranges of allowed addresses, if only the client's address selects the target.
     """
 
     incoming: bool
@@ -44,6 +46,7 @@ class NatPath(NamedTuple):
     traffic: Traffic
     service: str
     rule: int
+    clients: tuple[range, ...] = ()
 
     @property
     def address(self) -> str:
@@ -133,10 +136,23 @@ class _RouterNatPaths:
         if forward_target is not None:
             port = forward_target.port or forward.ports[0]
             inner = Traffic(forward.protocol, 4, protocol, port, ((port, port),))
-            if allowed := next(self._allowed_packets(forward_target.end, (inner,), inward=True), None):
+            packets = self._allowed_packets(forward_target.end, (inner,), inward=True)
+            if allowed := next(packets, None):
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
                 service, rule = f"{forward.protocol} {forward.port}", FORWARD_RULE + number
-                yield NatPath(True, forward_target.end, at, self._name, allowed[0], outer, service, rule)
+                path = NatPath(True, forward_target.end, at, self._name, allowed[0], outer, service, rule)
+                peers = (allowed, *packets) if forward.affinity == "client" else ()
+                yield path._replace(clients=tuple(self._similar_addresses(peer) for peer, _ in peers))
+
+    @cached_property
+    def _edges(self) -> list[int]:
+        inside = {edge for found in self._inside.ranges(4) for edge in found}
+        return sorted(inside | self._rulings.edges(4))
+
+    def _similar_addresses(self, peer: str) -> range:
+        """Return an outside address and the following addresses that the router and all rules treat alike."""
+        first = int(IPv4Address(peer))
+        return range(first, self._edges[bisect_right(self._edges, first)])
 
     def _allowed_packets(
         self, end: str, kinds: tuple[Traffic, ...], *, inward: bool

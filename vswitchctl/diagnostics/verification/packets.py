@@ -12,8 +12,10 @@ from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.other_ways import Attempt
 from vswitchctl.diagnostics.verification.outside import NatPath
 from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
+from vswitchctl.errors import UserError
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.pipeline.client_shares import address_share, count_shares, port_offset
 from vswitchctl.topology.queries.nat import target
 from vswitchctl.topology.queries.traffic_classes import (
     ECHO,
@@ -33,6 +35,9 @@ UNDECLARED_MAC = "0a:00:00:00:00:01"
 
 FIRST_DYNAMIC_PORT = 49152
 """The first TCP or UDP port of the dynamic range (RFC 6335 section 6)."""
+
+ADDRESSES_PER_SHARE = 16
+"""The search for a client of one target tries this many addresses for each share of the port forward."""
 
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
@@ -117,21 +122,30 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
     if way.traffic.protocol == ICMP:
         return SentPacket({"icmp": "", **fields, "icmp_type": str(ECHO[4])})
     word = PROTOCOL_KEYWORDS[way.traffic.protocol]
-    ports = {f"{word}_src": str(_client_port(way, topology)), f"{word}_dst": str(way.traffic.port)}
-    return SentPacket({word: "", **fields, **ports})
+    fields["nw_src"], port = _choose_client(way, topology)
+    return SentPacket({word: "", **fields, f"{word}_src": str(port), f"{word}_dst": str(way.traffic.port)})
 
 
-def _client_port(way: NatPath, topology: Topology) -> int:
-    """Choose the source port of a packet that tests port forwarding.
+def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
+    """Choose a source address and a source port for which a port forward selects the target of `way`.
 
-    The source port determines which backend receives the packet (see openflow_apps/nat/conntrack_actions.py).
+    Raise UserError if no such address is found among the addresses that the target's ACLs allow.
     """
     if not way.service:
-        return SOURCE_PORT
+        return way.peer, SOURCE_PORT
     router = topology.routers[way.router]
     targets = (target(topology, router, text) for text in router.forwards[place_in_list(way.rule) - 1].to)
     ends = [resolved.end for resolved in targets if resolved is not None]
-    return SOURCE_PORT if len(ends) == 1 else FIRST_DYNAMIC_PORT + 2 * ends.index(way.end)
+    if len(ends) == 1:
+        return way.peer, SOURCE_PORT
+    shares = count_shares(len(ends))
+    if not way.clients:
+        return way.peer, FIRST_DYNAMIC_PORT ^ port_offset(way.peer, ends.index(way.end), shares)
+    for addresses in way.clients:
+        for address in (str(IPv4Address(number)) for number in addresses[: ADDRESSES_PER_SHARE * shares]):
+            if ends[address_share(address, shares) % len(ends)] == way.end:
+                return address, SOURCE_PORT
+    raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
 
 
 def macs(

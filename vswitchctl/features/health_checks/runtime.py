@@ -18,6 +18,7 @@ from vswitchctl.features.health_checks.results import (
     load_failures,
     save_failures,
 )
+from vswitchctl.features.health_checks.unanswered_connections import UnansweredConnections
 from vswitchctl.logs import about
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
@@ -119,4 +120,7 @@ def _restore_failures(state_dir: Path) -> SubmittedFacts:
     return {TARGET_STATES: states, FAILED_PROBES: frozenset(states)} if states else {}
 
 
-HOOKS = RuntimeHooks(workers=lambda context: [TargetMonitor(context)], saved_facts=_restore_failures)
+HOOKS = RuntimeHooks(
+    workers=lambda context: [TargetMonitor(context), UnansweredConnections(context)],
+    saved_facts=_restore_failures,
+)

@@ -311,7 +311,8 @@ def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat
         )
         if address is not None and targets:
             masks = tuple(port_masks([forward.port]))
-            yield ForwardNat(number, address, PROTOCOLS[forward.protocol], masks, targets)
+            protocol, by_address = PROTOCOLS[forward.protocol], forward.affinity == "client"
+            yield ForwardNat(number, address, protocol, masks, targets, by_address=by_address)
 
 
 @step(routing_plan, ZONES, compare=True)

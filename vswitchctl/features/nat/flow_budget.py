@@ -9,28 +9,23 @@ from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology
+from vswitchctl.pipeline.client_shares import count_shares
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.loading.marked_data import Path
 
 MAX_FORWARD_FLOWS = 30_000
 """Maximum number of flows that all port forwards of one topology may need on one host."""
 
-MIN_SHARES = 16
-"""The minimum number of load-balancing buckets for a port forward with several targets.
-
-The value must match `openflow_apps/nat/app.py`.
-"""
-
 
 def count_forward_flows(forward: Forward) -> int:
     """Return the maximum number of OpenFlow flows that a port forward needs on one bridge.
 
-    The count excludes the flows for IP fragments and for the FTP and TFTP helpers.
+    The count excludes the flows for IP fragments and for the FTP and TFTP helpers. It also excludes one flow
+    of a port forward with several targets, so that every file that an earlier release accepted still fits.
     """
     targets = len(forward.to)
-    shares = max(MIN_SHARES, 1 << (targets - 1).bit_length()) if targets > 1 else 1
     reply_flows = targets if forward.protocol == "tcp" else 0
-    return len(list(port_masks([forward.port]))) * (shares + reply_flows)
+    return len(list(port_masks([forward.port]))) * (1 + reply_flows) + count_shares(targets) - 1
 
 
 def _measure_forwards(topology: Topology) -> Usage:

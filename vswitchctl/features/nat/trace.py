@@ -27,6 +27,7 @@ from vswitchctl.pipeline.tables import (
     NAT_IN_DONE,
     NAT_OUT,
     NAT_OUT_DONE,
+    NAT_TARGET,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
 
@@ -82,7 +83,9 @@ def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int)
 
 HOOKS = TraceHooks(
     stages=(
-        StageDefinition("nat", (NAT_IN, NAT_FRAGMENTS, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE), _nat_stages),
+        StageDefinition(
+            "nat", (NAT_IN, NAT_FRAGMENTS, NAT_TARGET, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE), _nat_stages
+        ),
     ),
     drops=dict.fromkeys((NAT_IN.id, NAT_IN_DONE.id, NAT_OUT_DONE.id), _explain_drop),
 )

@@ -42,6 +42,7 @@ def _translations(stored: Stored, name: str, router: Router) -> Iterator[dict[st
                 "protocol": forward.protocol,
                 "port": forward.port,
                 "check": forward.check or "",
+                "affinity": "" if forward.affinity == "none" else forward.affinity,
                 "source": stored.source(entity, FORWARD_RULE + number),
                 "description": forward.description,
                 **_target_fields(text, target(stored.topology, router, text)),

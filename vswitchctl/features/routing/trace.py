@@ -147,11 +147,8 @@ def _explain_too_large(drop: Drop) -> Decision:
         if longest
         else f"the packet is too large for {entity}"
     )
-    return Decision(
-        "rejected",
-        f"{problem}, so the gateway sends an ICMP error to {source.end}",
-        last,
-    )
+    sender = source.end if source.is_end else f"the sender behind {source.end}"
+    return Decision("rejected", f"{problem}, so the gateway sends an ICMP error to {sender}", last)
 
 
 HOOKS = TraceHooks(

@@ -131,6 +131,14 @@ class Forward(BaseModel):
             "target gets no new connections, unless all targets have failed. Default: no health check."
         ),
     )
+    affinity: Literal["none", "client"] = key(
+        "none",
+        since="0.9.0",
+        description=(
+            "With 'client', all connections from one client address go to the same target. With 'none', the "
+            "client's address and source port together select the target. Default: none."
+        ),
+    )
     description: str = key("", description="A free-text comment, which does not affect the network.")
 
     @property

@@ -157,6 +157,7 @@ class NatView(RouterEntry):
         ),
     )
     check: str = Field("", description="The health check of a port forward: `tcp`, an HTTP path, or empty.")
+    affinity: str = Field("", description="`client` if only the client's address selects the target.")
     health: Health | None = Field(
         None, description="The result of the target's health check. Null if no health check applies."
     )

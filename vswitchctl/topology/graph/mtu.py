@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
+from heapq import nlargest
 from ipaddress import ip_interface
 from typing import Final, NamedTuple
 
@@ -25,11 +26,11 @@ from vswitchctl.model.document.placement import (
 )
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.domains import VifKey
-from vswitchctl.model.topology import Host, Topology, Vm
+from vswitchctl.model.topology import Host, Topology, Uplink, Vm
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.encryption import WIREGUARD_OVERHEAD, encrypted_overlays
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import networks_of, router_of
 
 TUNNEL_OVERHEAD = {4: 50, 6: 70}
 """The bytes that a tunnel adds to a packet, for each IP version of the underlay.
@@ -67,31 +68,46 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
     """Return a function that maps a host or remote switch to the MTUs that it must check when routing.
 
     For example, host hv1 routes between network A (MTU 9000) and network B (MTU 1500). Only packets to B can
-    be too large, so 'hv1' maps to {'B': 1500}.
+    be too large, so 'hv1' maps to {'B': 1500}. The outside network of a NAT router counts like its other
+    networks.
     """
-    routers, tunnels = router_of(topology), _tunnels(topology)
+    tunnels = _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
-    routers_by_network = {name: (router,) for name, router in routers.items()} | dict(
-        group_routers_by_outside_network(topology)
-    )
+    # The systems behind an uplink do not know that tunnels reduce the MTU of their network.
+    uplink_places = _find_uplink_places(topology) if tunnels is not None and topology.routers else {}
+
+    def largest_packet(name: str, place: str) -> int:
+        if tunnels is not None and place not in tunnels.hosts[name]:
+            return 0
+        mtu = topology.networks[name].mtu if place in uplink_places.get(name, ()) else path_mtus[name]
+        return min(mtu, MAX_CHECKED_PACKET_LENGTH)
 
     def at(place: str) -> Mapping[str, int]:
-        largest_mtus, limits = defaultdict[str, int](int), {}
-        for name in routers_by_network:
-            hosts = frozenset({place}) if tunnels is None else tunnels.hosts[name]
-            if place in hosts and name in routers:
-                largest_mtus[routers[name]] = max(
-                    largest_mtus[routers[name]], min(path_mtus[name], MAX_CHECKED_PACKET_LENGTH)
-                )
-            needs_tunnel = tunnels is not None and not hosts <= {place}
-            limits[name] = min(path_mtus[name], tunnels.left) if tunnels and needs_tunnel else path_mtus[name]
-        return {
-            name: mtu
-            for name, mtu in limits.items()
-            if any(mtu < largest_mtus[router] for router in routers_by_network[name])
-        }
+        limits = {}
+        for router in topology.routers.values():
+            names = networks_of(router)
+            largest = nlargest(2, ((largest_packet(name, place), name) for name in names))
+            for name in names:
+                needs_tunnel = tunnels is not None and not tunnels.hosts[name] <= {place}
+                mtu = min(path_mtus[name], tunnels.left) if tunnels and needs_tunnel else path_mtus[name]
+                if any(mtu < size for size, source in largest if source != name):
+                    limits[name] = mtu
+        return limits
 
     return at
+
+
+def _find_uplink_places(topology: Topology) -> Mapping[str, set[str]]:
+    """Map each network to the hosts and remote switches on which the network has an uplink."""
+    places = placement(topology)
+    return {
+        network: {
+            places.get(switch, HOME)
+            for end, switch in ends.items()
+            if type(topology.nodes.get(end)) is Uplink
+        }
+        for network, ends in wires(topology).attached.items()
+    }
 
 
 def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, str] | None:

@@ -7,14 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from openflow_apps.nat.conntrack_actions import client_shares
+from openflow_apps.nat.port_forwards import share_targets
 from tests.support.scenarios.health_checks import TOPOLOGY
 from vswitchctl.features.health_checks.targets import find_checked_targets
 from vswitchctl.features.health_checks.views import add_target_health
 from vswitchctl.model.document.derived_macs import health_check_mac
 from vswitchctl.model.switch import ForwardNat
 from vswitchctl.model.views.objects import NatView
-from vswitchctl.pipeline.fields import TCP_SRC
 from vswitchctl.topology.load import load
 
 BAD_VALUES = ("http", "true", "80", "{http: /}", '"/a b"', r'"/\r\nHost: x"', r'"/\n"', "/é", "/" * 256)
@@ -60,7 +59,7 @@ def test_only_the_buckets_of_a_failed_target_move(count: int) -> None:
     forward = ForwardNat(1, 1, 6, (), tuple((1, port) for port in range(1, count + 1)))
 
     def ports(*failed: tuple[int, int]) -> list[int]:
-        return [port for _, _, port in client_shares(forward._replace(failed=frozenset(failed)), TCP_SRC)]
+        return [port for _, port in share_targets(forward._replace(failed=frozenset(failed)))]
 
     assert ports(*forward.targets) == ports()
     for target in forward.targets:

@@ -23,7 +23,7 @@ from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, ROUTE
+from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, NAT_TARGET, ROUTE
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.nat import find_nat_target, outer_addresses
 
@@ -47,10 +47,11 @@ def test_a_pool_has_its_addresses_and_one_host_keeps_its_own() -> None:
 
 
 def test_several_interfaces_share_the_connections_of_a_port() -> None:
-    shares = [line for line in flows(NAT_IN.id) if "tcp_dst" in line]
+    shares = [line for line in flows(NAT_TARGET.id) if "nat(dst=" in line]
     targets = [line.partition("nat(dst=")[2].partition(")")[0] for line in shares]
     assert len(shares) == 16 and {targets.count(f"10.1.0.1{number}") for number in (1, 2, 3)} == {5, 6}
-    assert all("tcp_dst=0x50/0xfffe" in line for line in shares), "both ports in one match"
+    (forward,) = (line for line in flows(NAT_IN.id) if "tcp_dst" in line)
+    assert "tcp_dst=0x50/0xfffe" in forward, "both ports in one match"
 
 
 def test_each_of_many_interfaces_gets_connections() -> None:
@@ -60,8 +61,8 @@ def test_each_of_many_interfaces_gets_connections() -> None:
         more += f"  {name}: {{kind: namespace, tenant: red, interfaces: {{eth0: {interface}}}}}\n"
         links += f'  - {{ends: ["{name}:eth0", br]}}\n'
     text = POOL.replace("links:\n", f"{more}links:\n{links}")
-    shares = flows(NAT_IN.id, text.replace("[web1, web2, web3]", f"[{', '.join(names)}]"))
-    assert {line.partition("nat(dst=")[2].partition(")")[0] for line in shares if "tcp_dst" in line} == {
+    shares = flows(NAT_TARGET.id, text.replace("[web1, web2, web3]", f"[{', '.join(names)}]"))
+    assert {line.partition("nat(dst=")[2].partition(")")[0] for line in shares if "nat(" in line} == {
         f"10.1.0.{number}" for number in range(60, 80)
     }
 
