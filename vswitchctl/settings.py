@@ -273,6 +273,14 @@ class Settings(BaseModel):
             "directory of the ovs_remote socket, or system_ovs_rundir if ovs_remote is not a Unix socket."
         ),
     )
+    connection_limits: Literal["auto", "always", "off"] = Field(
+        "auto",
+        description=(
+            "When the daemon limits the tracked connections of each tenant: auto, always or off. With auto, "
+            "the kernel datapath has limits only while its connection table is crowded or the daemon is "
+            "stopped, because they slow down new connections there. Default: auto."
+        ),
+    )
     libvirt_uris: str = Field(
         "qemu:///system",
         description=(

@@ -46,6 +46,8 @@ class RuntimeContext:
 
     This lets a worker react without waiting for the next reconcile pass. The callback must not block.
     """
+    connection_limits: str = "auto"
+    """The setting that selects when conntrack zones have limits."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -135,8 +135,9 @@ class Doctor:
     def _check_switch(self) -> Iterator[FindingView]:
         """Run the feature-specific checks that query the running Open vSwitch."""
         appctl = Unixctl(self._settings.ovs_rundir)
+        desired = self._loop.snapshot().last_pass.desired
         host = RunningHost(
-            self._loop.host, self._store.read(), self._loop.snapshot().last_pass.desired, appctl
+            self._loop.host, self._store.read(), desired, appctl, self._settings.connection_limits
         )
         for hooks in load_hooks(DoctorHooks).values():
             for check in hooks.switch_checks:

@@ -28,13 +28,14 @@ class HostCheck(NamedTuple):
 class RunningHost(NamedTuple):
     """The input for checks that query a running Open vSwitch.
 
-    `desired` holds the devices and flows that the host should have.
+    `desired` holds the devices and flows that the host should have. `connection_limits` is the setting.
     """
 
     name: str
     intent: Intent
     desired: DesiredState
     appctl: Unixctl
+    connection_limits: str = "auto"
 
 
 @dataclass(frozen=True)

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.conntrack import ZoneCount
 
+ZONES_PER_COMMAND = 250
+"""One command names at most this many zones.
+
+The kernel's reply must fit into one page, with 12 bytes for each zone (ovs_ct_limit_cmd_reply_start in
+net/openvswitch/conntrack.c). A request for more than 5,460 zones aborts ovs-vswitchd (nl_msg_end_nested in
+lib/netlink.c).
+"""
+
 _LINE = re.compile(r"zone=(\d+),limit=(\d+),count=(\d+)")
 """This pattern matches an output line of ct-get-limits (ct_dpif_format_zone_limits in lib/ct-dpif.c)."""
 
-_KERNEL_TABLE = Path("/proc/sys/net/netfilter/nf_conntrack_max")
+_KERNEL_SETTINGS = Path("/proc/sys/net/netfilter")
 
 
 class ZoneLimits:
@@ -31,42 +39,63 @@ class ZoneLimits:
         """Return the capacity of the whole conntrack table, or 0 if the capacity is unknown."""
         if self._kind == "netdev":
             return int(self._appctl("dpctl/ct-get-maxconns", self._datapath))
-        try:
-            return int(_KERNEL_TABLE.read_text())
-        except (OSError, ValueError):
-            return 0
+        return _read_kernel_number("nf_conntrack_max")
 
     def total(self) -> int:
-        """Return the total number of conntrack entries. This works only on the userspace datapath."""
-        return int(self._appctl("dpctl/ct-get-nconns", self._datapath))
+        """Return the total number of conntrack entries."""
+        if self._kind == "netdev":
+            return int(self._appctl("dpctl/ct-get-nconns", self._datapath))
+        return _read_kernel_number("nf_conntrack_count")
 
-    def read(self) -> dict[int, ZoneCount]:
-        """Return the connection count and the limit of each zone that has a limit.
+    def read(self, zones: Collection[int]) -> dict[int, ZoneCount]:
+        """Return the connection count and the limit of the given zones. The limit 0 means none.
 
-        The count may omit connections that were opened before the limit was set.
+        The count includes only connections that were opened while the zone had a limit.
         """
-        text = self._appctl("dpctl/ct-get-limits", self._datapath)
-        return {int(zone): ZoneCount(int(count), int(limit)) for zone, limit, count in _LINE.findall(text)}
+        return {
+            int(zone): ZoneCount(int(count), int(limit))
+            for group in _groups(zones)
+            for zone, limit, count in _LINE.findall(
+                self._appctl("dpctl/ct-get-limits", self._datapath, _zone_list(group))
+            )
+        }
 
     def limit(self, limits: Mapping[int, int]) -> None:
         """Set the maximum number of connections for each given zone, without closing any connection."""
-        arguments = (f"zone={zone},limit={maximum}" for zone, maximum in sorted(limits.items()))
-        if limits:
+        for group in _groups(limits):
+            arguments = (f"zone={zone},limit={limits[zone]}" for zone in group)
             self._appctl("dpctl/ct-set-limits", self._datapath, *arguments)
 
     def lift(self, zones: Collection[int]) -> None:
         """Remove the connection limits of the given zones."""
-        if zones:
-            self._appctl("dpctl/ct-del-limits", self._datapath, f"zone={','.join(map(str, sorted(zones)))}")
+        for group in _groups(zones):
+            self._appctl("dpctl/ct-del-limits", self._datapath, _zone_list(group))
 
 
-def read_zone_limits(kind: str, appctl: Callable[..., str]) -> dict[int, ZoneCount]:
-    """Return the connection count and the limit of each zone that has a limit.
+def read_zone_limits(kind: str, appctl: Callable[..., str], zones: Collection[int]) -> dict[int, ZoneCount]:
+    """Return the connection count and the limit of each given zone that has a limit.
 
-    The result is empty if the datapath does not exist or does not support limits. Raises Unreachable if
-    ovs-vswitchd does not reply.
+    The result is empty if the datapath does not exist or does not support limits, which `doctor` reports.
+    Raises Unreachable if ovs-vswitchd does not reply.
     """
     try:
-        return ZoneLimits(kind, appctl).read()
+        return {zone: count for zone, count in ZoneLimits(kind, appctl).read(zones).items() if count.most}
     except UserError:
         return {}
+
+
+def _groups(zones: Collection[int]) -> Iterator[list[int]]:
+    ordered = sorted(zones)
+    for start in range(0, len(ordered), ZONES_PER_COMMAND):
+        yield ordered[start : start + ZONES_PER_COMMAND]
+
+
+def _zone_list(zones: list[int]) -> str:
+    return f"zone={','.join(map(str, zones))}"
+
+
+def _read_kernel_number(name: str) -> int:
+    try:
+        return int((_KERNEL_SETTINGS / name).read_text())
+    except (OSError, ValueError):  # The module nf_conntrack is not loaded.
+        return 0

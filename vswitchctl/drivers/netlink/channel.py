@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from struct import pack_into
 
 from pyroute2.netlink import NLM_F_DUMP_INTR, rtnl
@@ -158,21 +158,31 @@ class Channel:
 
         An interrupted dump may omit or repeat entries.
         """
+        replies = list(self._dump_replies(request, "network devices"))
+        bodies = [body for kind, _, body in replies if kind != NLMSG_DONE]
+        return bodies, any(flags & NLM_F_DUMP_INTR for _, flags, _ in replies)
+
+    def stream(self, request: bytes, subject: str) -> Iterator[bytes]:
+        """Yield the bodies of a large dump as they arrive, even if it is interrupted. Raises ApplyError.
+
+        `subject` names the listed objects in the error message.
+        """
+        return (body for kind, _, body in self._dump_replies(request, subject) if kind != NLMSG_DONE)
+
+    def _dump_replies(self, request: bytes, subject: str) -> Iterator[tuple[int, int, bytes]]:
+        """Yield the type, the flags and the body of each reply to a dump request, including NLMSG_DONE."""
         self._sequence += 1
         self._send([request], self._sequence)
-        bodies: list[bytes] = []
-        interrupted = False
         while True:
             for kind, flags, sequence, body in messages(self._receive()):
                 if sequence != self._sequence:
                     continue
-                interrupted |= bool(flags & NLM_F_DUMP_INTR)
-                if kind == NLMSG_DONE:
-                    return bodies, interrupted
                 error = parse_error(flags, body) if kind == NLMSG_ERROR else None
                 if error is not None:
-                    raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}")
-                bodies.append(body)
+                    raise ApplyError(f"the kernel refused to list its {subject}: {error.strerror}")
+                yield kind, flags, body
+                if kind == NLMSG_DONE:
+                    return
 
     def _send(self, requests: Sequence[bytes], sequence: int) -> None:
         buffer = bytearray()

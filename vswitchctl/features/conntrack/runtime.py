@@ -12,7 +12,7 @@ from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext,
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
     yield RevokedConnections(context.store.read, context.loop, context.appctl)
-    yield ZoneLimiter(context.store.read, context.loop, context.appctl)
+    yield ZoneLimiter(context.store.read, context.loop, context.appctl, context.connection_limits)
     yield SmallFragments(context.loop, context.appctl)
 
 

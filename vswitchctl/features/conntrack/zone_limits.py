@@ -1,23 +1,19 @@
-"""Limit conntrack entries, so that no tenant can fill the shared table.
-
-A tenant or its NAT router may use 50% of the table, and one interface may use 12.5%. No limits apply if there
-is only one tenant.
-
-Half of a tenant's quota is split equally among its interfaces. The other half is split by usage, so busy
-servers get more entries.
-"""
+"""Limit conntrack entries in the background, so that no tenant can fill the shared table."""
 
 from __future__ import annotations
 
 import logging
+import math
 import time
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
-from vswitchctl.errors import UserError
+from vswitchctl.errors import ApplyError, UserError, VswitchctlError
+from vswitchctl.features.conntrack.quotas import find_zone_owners
+from vswitchctl.features.conntrack.table_sharing import StandingLimits, create_sharing
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
@@ -29,145 +25,113 @@ from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
-TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
-"""A tenant may use half of the conntrack table, and a single interface may use an eighth."""
-
-BASE_WEIGHT = 256
-"""The number that is added to each interface's connection count when limits are calculated.
-
-It ensures that idle interfaces also get some of the spare conntrack entries.
-"""
-
 UPDATE_INTERVAL = 10.0
-"""The conntrack table's size is polled at this interval in seconds, as resizing sends no event."""
+"""The limits follow the usage and the table's size at this interval in seconds, as neither sends an event."""
 
 SETTLE_SECONDS = 0.5
 """The connection limits are updated this many seconds after a change.
 
-A new switch or interface has no limit during this delay.
+A new switch or interface has no limit during this delay. The checks of the kernel's table continue.
 """
 
 
-def find_zone_owners(intent: Intent, host: str) -> dict[int, Holder]:
-    """Map each conntrack zone that needs a limit on a host to its interface or NAT router."""
-    return {zone: claims[0] for zone, claims in HostZones(intent, host).present.items()}
-
-
-def calculate_zone_limits(
-    table: int, tenants: Mapping[int, str], used: Mapping[int, int], routers: Set[int] = frozenset()
-) -> dict[int, int]:
-    """Return the connection limit of each conntrack zone.
-
-    - `table` is the size of the conntrack table.
-    - `tenants` maps each zone to its tenant.
-    - `used` maps each zone to its current number of connections.
-    - `routers` lists the zones of NAT routers, which serve many VMs and may use a tenant's whole quota.
-
-    A limit covers at least the zone's existing connections, up to the per-zone maximum. Existing connections
-    count against the tenant's quota, so filling one interface after another does not bypass the quota.
-    """
-    zones: dict[str, list[int]] = {}
-    for zone, tenant in sorted(tenants.items()):
-        zones.setdefault(tenant, []).append(zone)
-    if len(zones) < 2 or table < INTERFACE_DIVISOR:
-        return {}
-    limits = {}
-    for tenant_zones in zones.values():
-        reserved = table // TENANT_DIVISOR // 2 // len(tenant_zones)
-        allocated = {zone: max(reserved, used.get(zone, 0)) for zone in tenant_zones}
-        free = max(0, table // TENANT_DIVISOR - sum(allocated.values()))
-        weights = {zone: used.get(zone, 0) + BASE_WEIGHT for zone in tenant_zones}
-        total = sum(weights.values())
-        limits.update({zone: allocated[zone] + free * weights[zone] // total for zone in tenant_zones})
-    return {
-        zone: min(table // (TENANT_DIVISOR if zone in routers else INTERFACE_DIVISOR), limit)
-        for zone, limit in limits.items()
-    }
-
-
 class ZoneLimiter(Worker, Watcher):
-    """A thread-safe worker that updates the conntrack limits periodically and after switch changes."""
+    """A thread-safe worker that updates the conntrack limits periodically and after switch changes.
 
-    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Callable[..., str]) -> None:
-        super().__init__("connection limits", self._look, SETTLE_SECONDS)
-        self._read = read
-        self._loop = loop
-        self._appctl = appctl
-        self._limited_zones: dict[str, set[int]] = {}
+    `mode` is the setting `connection_limits`.
+    """
+
+    def __init__(
+        self, read: Callable[[], Intent], loop: LoopHandle, appctl: Callable[..., str], mode: str = "auto"
+    ) -> None:
+        super().__init__("connection limits", self._look)
+        self._read, self._loop, self._appctl, self._mode = read, loop, appctl, mode
+        self._sharing: dict[str, StandingLimits] = {}
+        self._bridges: Mapping[str, str] = {}
         self._full: set[Owner] = set()
-        self._unsupported_datapaths: set[str] = set()
-        self._users = Latest(find_zone_owners, HostZones.inputs)
-        self._last_users: Mapping[int, Holder] | None = None
-        self._due = 0.0
+        self._failing_datapaths: set[str] = set()
+        self._find_owners = Latest(find_zone_owners, HostZones.inputs)
+        self._owners: Mapping[int, Holder] = {}
+        self._has_switch_changed = False
+        self._settled = time.monotonic() + SETTLE_SECONDS
+        self._due = math.inf
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the reconcile pass has changed anything."""
         # Recalculate the conntrack limits after any change to the switch, except an ACL rule edit.
         if pass_changes.changes or pass_changes.flows:
-            self._due = 0.0
+            self._has_switch_changed = True
         if after.changes:
+            self._settled = min(self._settled, time.monotonic() + SETTLE_SECONDS)
             self.wake()
 
+    def close(self) -> None:
+        """Stop the worker, and leave limits behind that protect the tenants without the daemon."""
+        super().close()
+        self._find_datapaths()
+        for datapath in self._bridges:
+            with self._reporting_refusals(datapath, VswitchctlError):
+                self._sharing[datapath].leave(self._read_owners())
+
     def _look(self) -> float:
-        """Update the limits of all conntrack zones, and return the seconds until the next update.
+        """Check the tables, update the limits if that is due, and return the seconds until the next call.
 
         The worker tries again if this method raises Unreachable.
         """
-        users = self._users(self._read(), self._loop.host)
         now = time.monotonic()
-        if users == self._last_users and now < self._due:
-            return self._due - now
-        self._last_users, self._due = None, now + UPDATE_INTERVAL
-        tenants = {zone: user.tenant for zone, user in users.items()}
-        routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
+        if now >= self._settled:
+            owners, self._settled = self._read_owners(), math.inf
+            if self._has_switch_changed or owners != self._owners or self._due == math.inf:
+                self._has_switch_changed, self._due = False, now
+        if now >= self._due or not (pause := self._check()):
+            self._update()
+            pause = self._check()
+        return max(0.0, min(pause, min(self._due, self._settled) - time.monotonic()))
+
+    def _read_owners(self) -> Mapping[int, Holder]:
+        return self._find_owners(self._read(), self._loop.host)
+
+    def _find_datapaths(self) -> None:
+        self._bridges = bridge_by_datapath(self._loop.snapshot().last_pass.desired.ovs.bridges)
+        for datapath in self._bridges.keys() - self._sharing.keys():
+            self._sharing[datapath] = create_sharing(self._mode, datapath, ZoneLimits(datapath, self._appctl))
+
+    def _check(self) -> float:
+        pause = math.inf
+        for datapath in self._bridges.keys() - self._failing_datapaths:
+            with self._reporting_refusals(datapath):
+                pause = min(pause, self._sharing[datapath].check())
+        return pause
+
+    def _update(self) -> None:
+        self._find_datapaths()
+        owners = self._owners = self._read_owners()
         full: dict[Owner, int] = {}
-        for datapath, bridge in bridge_by_datapath(
-            self._loop.snapshot().last_pass.desired.ovs.bridges
-        ).items():
-            limits = ZoneLimits(datapath, self._appctl)
-            try:
-                counts = self._share(
-                    limits, self._limited_zones.setdefault(datapath, set()), tenants, routers
-                )
-            except UserError as error:
-                if datapath not in self._unsupported_datapaths:
-                    self._unsupported_datapaths.add(datapath)
-                    LOG.warning(
-                        (
-                            "cannot set connection limits on datapath '%s', so one tenant can fill the "
-                            "connection table that all tenants share: %s"
-                        ),
-                        datapath,
-                        error,
-                        extra={"bridge": bridge},
-                    )
-            else:
-                full |= {users[zone].owner: count.most for zone, count in counts.items() if count.full}
+        for datapath in self._bridges:
+            with self._reporting_refusals(datapath):
+                counts = self._sharing[datapath].update(owners)
+                full |= {owners[zone].owner: count.most for zone, count in counts.items() if count.full}
+                self._failing_datapaths.discard(datapath)
         self._warn_of_full_zones(full)
-        self._last_users = users
-        return UPDATE_INTERVAL
+        self._due = time.monotonic() + UPDATE_INTERVAL
 
-    def _share(
-        self, limits: ZoneLimits, given: set[int], tenants: Mapping[int, str], routers: Set[int]
-    ) -> dict[int, ZoneCount]:
-        """Update a datapath's conntrack limits, and return each zone's usage and new limit.
-
-        `given` is the set of zones that have a limit. It is updated in place.
-        """
-        counts = limits.read()
-        new_limits = calculate_zone_limits(
-            limits.table(), tenants, {zone: count.used for zone, count in counts.items()}, routers
-        )
-        old_limits = {zone: count.most for zone, count in counts.items()}
-        limits.limit({zone: limit for zone, limit in new_limits.items() if old_limits.get(zone) != limit})
-        limits.lift((given | tenants.keys()) & counts.keys() - new_limits.keys())
-        given.clear()
-        given.update(new_limits)
-        return {
-            zone: count._replace(most=new_limits[zone])
-            for zone, count in counts.items()
-            if zone in new_limits
-        }
+    @contextmanager
+    def _reporting_refusals(self, datapath: str, *other_errors: type[Exception]) -> Iterator[None]:
+        """Log an error of a datapath once, until an update of that datapath has succeeded."""
+        try:
+            yield
+        except (UserError, ApplyError, OSError, *other_errors) as error:
+            if datapath not in self._failing_datapaths and self._mode != "off":
+                LOG.warning(
+                    (
+                        "cannot update the connection limits of datapath '%s', so one tenant may be able to "
+                        "fill the connection table that all tenants share: %s"
+                    ),
+                    datapath,
+                    error,
+                    extra={"bridge": self._bridges[datapath]},
+                )
+            self._failing_datapaths.add(datapath)
 
     def _warn_of_full_zones(self, full: dict[Owner, int]) -> None:
         """Log a warning for each interface that has newly reached its connection limit."""

@@ -136,13 +136,18 @@ class NatObserver:
         self._read_drops(snapshot.intent, bridges)
         drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
-        limits = [read_zone_limits(datapath, appctl) for datapath in bridge_by_datapath(bridges)]
+        zone_of = {
+            router: snapshot.intent[router.topology].zones.get(router.owner.entity) for router in routers
+        }
+        router_zones = {zone for zone in zone_of.values() if zone is not None}
+        limits = [
+            read_zone_limits(datapath, appctl, router_zones) for datapath in bridge_by_datapath(bridges)
+        ]
         # Open vSwitch reports no connection count for a conntrack zone without a limit.
-        # Unlimited zones occur only with a single tenant, so fall back to the total connection count.
+        # On the userspace datapath, that usually means a single tenant, so fall back to the total count.
         needs_total = drop_ages and "netdev" in bridge_by_datapath(bridges)
         total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
-        for router in routers:
-            zone = snapshot.intent[router.topology].zones.get(router.owner.entity)
+        for router, zone in zone_of.items():
             count = max((zones[zone] for zones in limits if zone in zones), default=total)
             yield self._judge.view(router, NatUsage(drop_ages.get(router.owner), *count), snapshot.host)
 

@@ -62,14 +62,14 @@ class TimeoutResult(NamedTuple):
 
 
 class ZoneCount(NamedTuple):
-    """The current and the maximum number of connections in a conntrack zone."""
+    """The current and the maximum number of connections in a conntrack zone. The maximum 0 means none."""
 
     used: int
     most: int
 
     @property
     def full(self) -> bool:
-        return self.used >= self.most
+        return 0 < self.most <= self.used
 
 
 class Ends(NamedTuple):

@@ -9,9 +9,16 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.features.conntrack.zone_limits import UPDATE_INTERVAL, ZoneLimiter, calculate_zone_limits
+from vswitchctl.diagnostics.doctor.feature_hooks import RunningHost
+from vswitchctl.errors import UserError
+from vswitchctl.features.conntrack import doctor, zone_limits
+from vswitchctl.features.conntrack.quotas import calculate_zone_limits
+from vswitchctl.features.conntrack.zone_limits import UPDATE_INTERVAL, ZoneLimiter
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import PolicyChange, Stored
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import Snapshot
@@ -21,6 +28,11 @@ USERSPACE, KERNEL = 3_000_000, 262_144
 
 BUSY = 32_768
 """Connections of a busy server: 270 new ones a second, each of which TCP remembers for two minutes."""
+
+
+@pytest.fixture(autouse=True)
+def no_settling(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(zone_limits, "SETTLE_SECONDS", 0.0)
 
 
 def tenants_of(interfaces: int) -> dict[int, str]:
@@ -81,6 +93,24 @@ def test_a_busy_server_among_idle_interfaces_soon_has_what_it_needs() -> None:
     assert used[1] == BUSY
 
 
+def test_a_busy_server_among_thousands_of_idle_interfaces_soon_has_what_it_needs() -> None:
+    tenants, used = {**tenants_of(6000), 7000: "blue"}, {1: 0}
+    for _ in range(5):
+        used[1] = calculate_zone_limits(KERNEL, tenants, used)[1]
+    assert used[1] == BUSY
+
+
+def test_earlier_connections_show_a_busy_server_but_do_not_enlarge_the_quota() -> None:
+    found = calculate_zone_limits(KERNEL, tenants_of(50), {}, earlier={1: BUSY})
+    assert found[1] == BUSY
+    found = calculate_zone_limits(KERNEL, tenants_of(8), {}, earlier=dict.fromkeys(range(1, 9), BUSY))
+    assert sum(found[zone] for zone in range(1, 9)) <= KERNEL // 2
+
+
+def test_no_zone_gets_the_limit_that_means_unlimited() -> None:
+    assert min(calculate_zone_limits(1000, tenants_of(400), {}).values()) == 1
+
+
 def test_the_others_of_its_tenant_keep_a_part_of_their_own() -> None:
     used = dict.fromkeys(range(1, 5), BUSY)
     assert min(calculate_zone_limits(KERNEL, tenants_of(50), used).values()) >= KERNEL // 4 // 50
@@ -126,9 +156,27 @@ def test_a_full_zone_is_reported_once_with_two_datapaths(caplog: pytest.LogCaptu
     last = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
     loop = SimpleNamespace(host="hv1", snapshot=lambda: Snapshot(last))
     watcher = ZoneLimiter(lambda: {"lan": Stored(lan(), 1, {}, zones={"a:i": 1})}, loop, lambda *_: "")
-    counts = [{1: SimpleNamespace(most=5, full=True)}, {}] * 2
-    watcher._share = lambda *_: counts.pop(0)
+    watcher._sharing = {
+        "netdev": SimpleNamespace(update=lambda _: {1: ZoneCount(5, 5)}),
+        "system": SimpleNamespace(update=lambda _: {}),
+    }
     for _ in range(2):
-        watcher._due = 0.0
-        watcher._look()
+        watcher._update()
     assert caplog.text.count("has reached its limit") == 1
+
+
+@pytest.mark.parametrize(
+    ("tenants", "mode", "warns"), [("ab", "auto", 1), ("aa", "auto", 0), ("ab", "off", 0)]
+)
+def test_doctor_reports_a_failed_read_if_limits_are_needed(
+    monkeypatch: pytest.MonkeyPatch, tenants: str, mode: str, warns: int
+) -> None:
+    def refuse(*_: str) -> str:
+        raise UserError("failed to get conntrack limit Operation not supported")
+
+    holders = {zone: Holder(Owner("t", f"interfaces/n{zone}:i"), one) for zone, one in enumerate(tenants, 1)}
+    monkeypatch.setattr(doctor, "find_zone_owners", lambda *_: holders)
+    bridges = {"br": SimpleNamespace(datapath_type="system", far=False)}
+    host = RunningHost("hv1", {}, SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)), refuse, mode)
+    found = [view.found for check in doctor.HOOKS.switch_checks for view in check(host)]
+    assert len(found) == warns and all(text.endswith("Operation not supported") for text in found)

@@ -1,0 +1,77 @@
+"""Divide a conntrack table among tenants and their zones.
+
+A tenant or its NAT router may use 50% of the entries, and one interface may use 12.5%. No limits apply if
+there is only one tenant.
+
+Half of a tenant's quota is split equally among its interfaces. The other half is split by usage, so busy
+servers get more entries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Set
+from types import MappingProxyType
+
+from vswitchctl.model.state.holders import Holder
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.topology.queries.number_holders import HostZones
+
+TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
+"""A tenant may use half of the conntrack table, and a single interface may use an eighth."""
+
+MAX_BASE_WEIGHT, BASE_WEIGHT_DIVISOR = 256, 8
+"""A base weight is added to each interface's connection count, so that idle ones get some spare entries too.
+
+It is at most an eighth of an interface's equal share. Otherwise, thousands of idle interfaces would outweigh
+a busy one.
+"""
+
+
+def find_zone_owners(intent: Intent, host: str) -> dict[int, Holder]:
+    """Map each conntrack zone that needs a limit on a host to its interface or NAT router."""
+    return {zone: claims[0] for zone, claims in HostZones(intent, host).present.items()}
+
+
+def group_by_tenant(tenants: Mapping[int, str]) -> dict[str, list[int]]:
+    """Return the zones of each tenant. `tenants` maps each zone to its tenant."""
+    zones: dict[str, list[int]] = {}
+    for zone, tenant in sorted(tenants.items()):
+        zones.setdefault(tenant, []).append(zone)
+    return zones
+
+
+def calculate_zone_limits(
+    table: int,
+    tenants: Mapping[int, str],
+    used: Mapping[int, int],
+    routers: Set[int] = frozenset(),
+    earlier: Mapping[int, int] = MappingProxyType({}),
+) -> dict[int, int]:
+    """Return the connection limit of each conntrack zone.
+
+    - `table` is the number of entries to divide.
+    - `tenants` maps each zone to its tenant.
+    - `used` maps each zone to its current number of connections.
+    - `routers` lists the zones of NAT routers, which serve many VMs and may use a tenant's whole quota.
+    - `earlier` maps each zone to the connections that it had before the limits began. They show which zones
+      are busy, but do not count against a quota.
+
+    A limit covers at least the zone's existing connections, up to the per-zone maximum. Existing connections
+    count against the tenant's quota, so filling one interface after another does not bypass the quota.
+    """
+    zones = group_by_tenant(tenants)
+    if len(zones) < 2 or table < INTERFACE_DIVISOR:
+        return {}
+    limits = {}
+    for tenant_zones in zones.values():
+        reserved = max(1, table // TENANT_DIVISOR // 2 // len(tenant_zones))  # The limit 0 would mean none.
+        allocated = {zone: max(reserved, used.get(zone, 0)) for zone in tenant_zones}
+        free = max(0, table // TENANT_DIVISOR - sum(allocated.values()))
+        base = min(MAX_BASE_WEIGHT, max(1, reserved // BASE_WEIGHT_DIVISOR))
+        weights = {zone: max(used.get(zone, 0), earlier.get(zone, 0)) + base for zone in tenant_zones}
+        total = sum(weights.values())
+        limits.update({zone: allocated[zone] + free * weights[zone] // total for zone in tenant_zones})
+    return {
+        zone: min(table // (TENANT_DIVISOR if zone in routers else INTERFACE_DIVISOR), limit)
+        for zone, limit in limits.items()
+    }

@@ -1,0 +1,184 @@
+"""Keep the connection limits of one datapath. See "Connection limits" in docs/design/acls.md."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from vswitchctl.drivers.conntrack import kernel_usage
+from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
+from vswitchctl.features.conntrack.quotas import TENANT_DIVISOR, calculate_zone_limits, group_by_tenant
+from vswitchctl.logs import about
+from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.holders import Holder
+
+LOG = logging.getLogger(__name__)
+
+CROWDED, RELIEVED = 1 / 2, 3 / 8
+"""The kernel's limits begin when this part of its table is in use, and end below the second part."""
+
+FASTEST_FILL_RATE, MAX_OVERSHOOT = 1_000_000, 1 / 8
+"""At this many new connections per second, the table grows by this part beyond `CROWDED` before a check."""
+
+MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = 0.02, 1.0
+
+NEARLY_FULL, EXCESSIVE = 7 / 8, 3 / 4
+"""If the table is nearly full, a tenant that holds more than the second part of it loses entries."""
+
+CENSUS_PAUSE_FACTOR: Final = 10
+"""After the daemon has listed a nearly full table, it waits this many times as long before the next list."""
+
+
+class StandingLimits:
+    """Limits that always apply, and that divide the whole table.
+
+    The methods raise Unreachable if ovs-vswitchd does not reply, and UserError if the datapath refuses.
+    """
+
+    def __init__(self, limits: ZoneLimits) -> None:
+        self._limits = limits
+        self._limited: set[int] = set()
+        self._counts: dict[int, ZoneCount] = {}
+
+    def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
+        """Adapt the limits to the owners of the zones, and return each limited zone's usage and limit."""
+        return self._divide(self._limits.table(), owners, {})
+
+    def check(self) -> float:
+        """Do the cheap work between two updates, and return the seconds until the next check.
+
+        The result 0 asks for an update at once.
+        """
+        return math.inf
+
+    def leave(self, owners: Mapping[int, Holder]) -> None:
+        """Prepare the limits for a time without the daemon."""
+
+    def _divide(
+        self, entries: int, owners: Mapping[int, Holder], earlier: Mapping[int, int]
+    ) -> dict[int, ZoneCount]:
+        """Divide a number of entries among the zones. With 0 entries, remove all limits."""
+        counts = self._counts = self._limits.read(self._limited | owners.keys())
+        new_limits = calculate_zone_limits(
+            entries,
+            _tenants(owners),
+            {zone: count.used for zone, count in counts.items()},
+            {zone for zone, holder in owners.items() if holder.owner.entity.startswith("routers/")},
+            earlier,
+        )
+        old_limits = {zone: count.most for zone, count in counts.items() if count.most}
+        self._limited = old_limits.keys() | new_limits.keys()  # One of the next commands may fail.
+        self._limits.limit(
+            {zone: limit for zone, limit in new_limits.items() if old_limits.get(zone) != limit}
+        )
+        self._limits.lift(old_limits.keys() - new_limits.keys())
+        self._limited = set(new_limits)
+        return {
+            zone: count._replace(most=new_limits[zone])
+            for zone, count in counts.items()
+            if zone in new_limits
+        }
+
+
+class NoLimits(StandingLimits):
+    """Removes the limits that an earlier daemon has set."""
+
+    def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
+        return self._divide(0, owners, {})
+
+
+class LimitsOnDemand(StandingLimits):
+    """Limits that apply only while the kernel's table is crowded, and that divide the rest of the table.
+
+    For a new connection in a limited zone, the kernel looks up every connection that it has counted in that
+    zone (__nf_conncount_add in net/netfilter/nf_conncount.c). It counts only those that were opened under a
+    limit. The methods also raise ApplyError or OSError if the kernel does not list its table.
+    """
+
+    def __init__(self, limits: ZoneLimits) -> None:
+        super().__init__(limits)
+        self._is_shared = self._is_crowded = False
+        self._earlier: Mapping[int, int] = {}
+        self._shrinking: dict[int, int] = {}
+        self._next_census = 0.0
+
+    def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
+        table, total = self._limits.table(), self._limits.total()
+        self._is_shared = table > 0 and len(set(_tenants(owners).values())) > 1
+        if not self._is_shared or total < table * (RELIEVED if self._is_crowded else CROWDED):
+            self._divide(0, owners, {})
+            self._is_crowded, self._earlier = False, {}
+            self._shrinking = {zone: count.used for zone, count in self._counts.items() if count.used}
+            return {}
+        if not self._is_crowded:
+            self._begin(table, owners)
+        if total >= table * NEARLY_FULL and time.monotonic() >= self._next_census:
+            self._take_back(table, owners)
+        return self._divide(_rest(table), owners, self._earlier)
+
+    def check(self) -> float:
+        if self._is_crowded or not self._is_shared:
+            return math.inf
+        table, total = self._limits.table(), self._limits.total()
+        if not table:
+            return math.inf
+        if total >= table * CROWDED:
+            return 0.0
+        self._forget_ended_connections()
+        seconds = (table * (CROWDED + MAX_OVERSHOOT) - total) / FASTEST_FILL_RATE
+        return min(max(seconds, MIN_CHECK_INTERVAL), MAX_CHECK_INTERVAL)
+
+    def leave(self, owners: Mapping[int, Holder]) -> None:
+        if len(set(_tenants(owners).values())) > 1 and not self._is_crowded:
+            self._begin(table := self._limits.table(), owners)
+            self._divide(_rest(table), owners, self._earlier)
+
+    def _begin(self, table: int, owners: Mapping[int, Holder]) -> None:
+        """Limit all zones first, because it takes much longer to find out which of them are busy."""
+        self._divide(_rest(table), owners, {})
+        self._is_crowded = True
+        self._earlier = kernel_usage.count_by_zone()
+
+    def _forget_ended_connections(self) -> None:
+        """Make the kernel forget the ended connections that it has counted under an earlier limit.
+
+        They would count against the next limit. Each query removes only a few (nf_conncount_gc_list).
+        """
+        counts = self._limits.read(self._shrinking)
+        self._shrinking = {
+            zone: count.used for zone, count in counts.items() if 0 < count.used < self._shrinking[zone]
+        }
+
+    def _take_back(self, table: int, owners: Mapping[int, Holder]) -> None:
+        """Cut a tenant back to its quota if it has filled the table before the limits could begin."""
+        began, counts = time.monotonic(), kernel_usage.count_by_zone()
+        for tenant, zones in group_by_tenant(_tenants(owners)).items():
+            held = sum(counts[zone] for zone in zones)
+            if held > table * EXCESSIVE:
+                deleted = kernel_usage.evict(set(zones), held - table // TENANT_DIVISOR)
+                busiest = owners[max(zones, key=counts.__getitem__)].owner
+                LOG.warning(
+                    "tenant '%s' held %d of the %d entries of the connection table, so %d of its connections "
+                    "were deleted to make room for other tenants. %s had the most connections",
+                    tenant, held, table, deleted, busiest.entity, extra=about(busiest),
+                )  # fmt: skip
+        now = time.monotonic()
+        self._next_census = now + CENSUS_PAUSE_FACTOR * (now - began)
+
+
+def create_sharing(mode: str, datapath: str, limits: ZoneLimits) -> StandingLimits:
+    """Return the limits that the setting `connection_limits` selects for a datapath type."""
+    if mode == "off":
+        return NoLimits(limits)
+    return LimitsOnDemand(limits) if mode == "auto" and datapath == "system" else StandingLimits(limits)
+
+
+def _rest(table: int) -> int:
+    return int(table * (1 - CROWDED))
+
+
+def _tenants(owners: Mapping[int, Holder]) -> dict[int, str]:
+    return {zone: holder.tenant for zone, holder in owners.items()}
