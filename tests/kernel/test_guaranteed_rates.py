@@ -112,3 +112,41 @@ def test_each_sender_gets_its_guarantee_and_a_changed_one_from_then_on(
 
     stack.cli("destroy", "rates", "--yes")
     assert "htb" not in run("tc", "qdisc", "show", "dev", "wan0"), "nothing holds the device back any more"
+
+
+FAST = """
+name: fast
+networks: {lan: {subnets: [10.1.0.0/24]}}
+qos: {voice: {min_rate: 10mbit}}
+nodes:
+  br-fast: {kind: bridge}
+  wan: {kind: uplink, interface: fast0, network: lan, bridge: br-fast}
+  pbx: {kind: namespace, bridge: br-fast, interfaces: {eth0: {network: lan, ip: 10.1.0.11/24, qos: voice}}}
+"""
+
+
+def test_an_uplink_without_a_rate_follows_the_speed_of_its_device(stack: Stack, tmp_path: Path) -> None:
+    def negotiate(megabits: int) -> None:
+        run("ip", "link", "set", "fast0", "down")
+        run("ethtool", "-s", "fast0", "speed", str(megabits), "duplex", "full")
+        run("ip", "link", "set", "fast0", "up")
+
+    def has_rate(rate: str) -> bool:
+        return f"root rate {rate} " in run("tc", "class", "show", "dev", "fast0")
+
+    file = tmp_path / "fast.yaml"
+    file.write_text(FAST)
+    run("ip", "tuntap", "add", "fast0", "mode", "tap")  # A TAP device can report any speed.
+    try:
+        negotiate(25_000)
+        stack.apply(file)
+        until(lambda: has_rate("25Gbit"), "the queue has the speed of the device")
+        negotiate(2500)
+        until(lambda: has_rate("2500Mbit"), "the queue follows a new speed")
+        negotiate(40_000)
+        is_old = stack.vsctl("get", "Open_vSwitch", ".", "ovs_version").startswith('"3.1.')
+        until(lambda: has_rate("34359Mbit" if is_old else "40Gbit"), "the rate does not overflow")
+        assert ("supports only 34gbit" in stack.call("plan", str(file)).stderr) == is_old
+    finally:
+        stack.cli("destroy", "fast", "--yes")
+        run("ip", "link", "delete", "fast0")

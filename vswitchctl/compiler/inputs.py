@@ -69,6 +69,8 @@ HEARTBEATS = Value[Mapping[PortKey, frozenset[int]]]("heard", compare=True)
 SHARED_DEVICES = Value[frozenset[str]]("moved")
 MISSING_MODULES = Value[frozenset[str]]("missing_modules", compare=True)
 FAILED_PROBES = Value[frozenset[ProbeKey]]("failed_probes", compare=True)
+LINK_SPEEDS = Value[Mapping[str, int]]("link_speeds", compare=True)
+OVS_VERSION = Value[str]("ovs_version", compare=True)
 FACT_INPUTS: tuple[Value[Any], ...] = (
     OFPORTS,
     SYSTEM_DATAPATH,
@@ -82,6 +84,8 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
     SHARED_DEVICES,
     MISSING_MODULES,
     FAILED_PROBES,
+    LINK_SPEEDS,
+    OVS_VERSION,
 )
 
 

@@ -39,6 +39,8 @@ class HostCheck:
     """Return the type of the egress qdisc that is configured on each network device."""
     read_speeds: Callable[[Collection[str]], Mapping[str, int]]
     """Return the link speeds of the given devices, in bit/s."""
+    read_ovs_version: Callable[[], str]
+    """Return the version of the running Open vSwitch."""
     read_max_meters: Callable[[str], int | None]
     """Return the highest meter ID of a datapath type, or None if the limit is not known yet."""
     read_host_network: Callable[[], HostNetwork]

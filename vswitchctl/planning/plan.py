@@ -356,6 +356,7 @@ class Planner:
             ovs=ovs,
             read_qdiscs=live_reads.read(devices.qdiscs),
             read_speeds=live_reads.read(devices.speeds),
+            read_ovs_version=lambda: self._loop.ovs.version,
             read_max_meters=partial(self._read_max_meter_id, ovs, live_reads),
             read_host_network=live_reads.read(read_host_network),
         )

@@ -36,6 +36,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.compiler_errors import ContainedCompiler
 from vswitchctl.reconcile.device_diff import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.host_protection import HostProtection
+from vswitchctl.reconcile.link_speeds import LinkSpeeds
 from vswitchctl.reconcile.prepared_states import PreparedStates
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.snapshot import (
@@ -254,6 +255,7 @@ class HostState:
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
         self._with_underlays = Latest(with_underlays)
         self.uses = HostUses(netlink.uses)
+        self._speeds = LinkSpeeds(netlink, ovs)
         self._status_reporters = status_reporters
         self._libvirt_mismatches = (frozenset[str](), frozenset[str]())
         self._moved_taps = frozenset[tuple[str, str]]()
@@ -327,6 +329,8 @@ class HostState:
         desired = self.compile_ahead(intent, ovs, netlink)
         if self.uses.changed(desired.uplinks, ovs):
             desired = self.compile_ahead(intent, ovs, netlink)
+        if self._speeds.changed(desired):
+            desired = self.compile_ahead(intent, ovs, netlink)
         return desired
 
     def detach_compiler(self, compiler: Compiler, ovs: ObservedOvs, netlink: ObservedNetlink) -> Compile:
@@ -369,7 +373,13 @@ class HostState:
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
             heard = {port: marks - ignored for port, marks in heard.items()}
-        return replace(self.facts(ovs, netlink), heard=heard, used=self.uses.known)
+        return replace(
+            self.facts(ovs, netlink),
+            heard=heard,
+            used=self.uses.known,
+            link_speeds=self._speeds.known,
+            ovs_version=self._speeds.ovs_version,
+        )
 
     def _run_compiler(
         self, intent: Intent, facts: Facts, ovs: ObservedOvs, netlink: ObservedNetlink

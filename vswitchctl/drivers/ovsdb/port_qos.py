@@ -41,7 +41,7 @@ def optional_value(values: list[Any]) -> Any:
 
 
 def qos_config(queues: QueuesSpec) -> dict[str, str]:
-    """Return the QoS.other_config that sets a port's maximum rate. The default rate is the link speed."""
+    """Return the QoS.other_config that sets a port's maximum rate. Without one, Open vSwitch guesses."""
     return {MAX_RATE: str(queues.rate)} if queues.rate else {}
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.features.qos.checks_guaranteed_rates import check_guaranteed_rates, may_be_kernel
 from vswitchctl.features.qos.guaranteed_rates import (
+    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
     NO_QUEUES_REMEDY,
     find_unsupported_queues,
@@ -34,13 +35,6 @@ UNSUPPORTED_MECHANISMS = {
 
 TAGGED_HEADER_SIZE = 18
 """The bytes of an Ethernet header (IEEE 802.3) plus a 4-byte 802.1Q tag. Meters count these bytes."""
-
-
-MAX_QUEUE_RATE = 0xFFFFFFFF * 8
-"""The maximum rate of a queue, in bit/s.
-
-Open vSwitch 3.1 stores the rate as a 32-bit number of bytes per second (struct htb_class).
-"""
 
 
 def check_profiles(subject: Subject) -> Iterator[Issue]:

@@ -9,14 +9,15 @@ from vswitchctl.compiler.cache import ITEMS, Items, step
 from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, SwitchNetworks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.compiler.inputs import LAYOUT, METERS
+from vswitchctl.compiler.inputs import LAYOUT, METERS, SYSTEM_DATAPATH
 from vswitchctl.compiler.layout_parts import host_layout, link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
+from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.features.qos.compile_queues import port_queues, queue_number, queue_remarks
 from vswitchctl.model.document.qos import BothWays, burst_bits, dscp_number, rate_bits
-from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import Limit, PortLimits
-from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
+from vswitchctl.model.topology import Bridge, Interface, Network, Qos, Topology, Uplink
 from vswitchctl.topology.graph.paths import LinkIndex
 
 BURST_DIVISOR = 4
@@ -32,11 +33,21 @@ MIN_BURST_FRAMES = 2
 TAGGED_HEADER_SIZE = 18
 """The bytes of an Ethernet header and an 802.1Q tag. Meters count these bytes, but the MTU does not."""
 
+MIN_KERNEL_BURST = -(-8 * (65536 + TAGGED_HEADER_SIZE) // 1000)
+"""The smallest burst on the kernel datapath, in kilobits.
+
+With segmentation offload, the kernel meters up to 64 KB as one packet (GSO_LEGACY_MAX_SIZE in
+linux/netdevice.h), and a packet that is larger than the burst never passes.
+"""
+
 
 def port_limits(
-    topology: Topology, meters: Mapping[str, int], end: str, items: Items | None = None
+    topology: Topology, meters: Mapping[str, int], end: str, items: Items | None = None, min_burst: int = 0
 ) -> PortLimits | None:
-    """Return the rate limits and DSCP marking of an interface or uplink, or None if it has neither."""
+    """Return the rate limits and DSCP marking of an interface or uplink, or None if it has neither.
+
+    `min_burst` is the smallest burst of a bit rate on the port's datapath, in kilobits.
+    """
     interface = topology.interface(end)
     profile = topology.qos.get(interface.qos or "") if interface is not None else None
     if end not in meters and (profile is None or profile.dscp is None):
@@ -46,7 +57,9 @@ def port_limits(
         return None
     number = meters[end] if profile is not None and profile.min_rate is not None else meters.get(end, 0)
     network = topology.networks.get(peer.network or "")
-    return (items or Items()).get(end, _build_port_limits, topology.name, end, peer, network, profile, number)
+    return (items or Items()).get(
+        end, _build_port_limits, topology.name, end, peer, network, profile, number, min_burst
+    )
 
 
 def _build_port_limits(
@@ -56,6 +69,7 @@ def _build_port_limits(
     network: Network | None,
     profile: Qos | None,
     number: int,
+    min_burst: int,
 ) -> PortLimits:
     storm = peer.storm if network is None else peer.storm.over(network.storm)
     entity, frame = f"nodes/{end}", 0
@@ -65,9 +79,11 @@ def _build_port_limits(
     return PortLimits(
         Owner(topology, entity),
         number,
-        rate_from=_bit_rate_limit(profile, frame, inbound=False),
+        rate_from=_bit_rate_limit(profile, frame, min_burst, inbound=False),
         packets_from=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=False)),
-        rate_to=None if profile.mechanism == "queue" else _bit_rate_limit(profile, frame, inbound=True),
+        rate_to=None
+        if profile.mechanism == "queue"
+        else _bit_rate_limit(profile, frame, min_burst, inbound=True),
         packets_to=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=True)),
         broadcast=_packet_rate_limit(storm.broadcast),
         multicast=_packet_rate_limit(storm.multicast),
@@ -87,30 +103,38 @@ def _value_for_direction(value: BothWays | None, inbound: bool) -> int | None:
     return setting
 
 
-def _bit_rate_limit(profile: Qos, frame: int, inbound: bool) -> Limit | None:
+def _bit_rate_limit(profile: Qos, frame: int, min_burst: int, inbound: bool) -> Limit | None:
     """Return a profile's rate and burst for one direction in kilobits, or None if there is no limit."""
     if profile.max_rate is None or profile.max_rate.way(inbound) is None:
         return None
     rate = rate_bits(profile.max_rate.way(inbound)) // 1000
     burst = profile.burst.way(inbound) if profile.burst is not None else None
     if burst is not None:
-        return Limit(rate, burst_bits(burst) // 1000)
-    return Limit(rate, max(rate // BURST_DIVISOR, -(-MIN_BURST_FRAMES * frame // 1000)))
+        return Limit(rate, max(burst_bits(burst) // 1000, min_burst))
+    return Limit(rate, max(rate // BURST_DIVISOR, -(-MIN_BURST_FRAMES * frame // 1000), min_burst))
 
 
 def _packet_rate_limit(rate: int | None) -> Limit | None:
     return None if rate is None else Limit(rate, max(rate // BURST_DIVISOR, 1))
 
 
-@step(ITEMS, host_layout, METERS, port_numbers, compare=True)
+@step(ITEMS, host_layout, METERS, port_numbers, SYSTEM_DATAPATH, compare=True)
 def _port_limits(
-    items: Items, layout: Topology, meters: Mapping[str, int], ports: PortNumbers
+    items: Items, layout: Topology, meters: Mapping[str, int], ports: PortNumbers, system_datapath: bool
 ) -> dict[str, PortLimits | None]:
     marks_packets = any(profile.dscp is not None for profile in layout.qos.values())
     if not marks_packets and not meters:
         return {}
+    facts = Facts(system_datapath=system_datapath)
+    min_bursts = {
+        name: MIN_KERNEL_BURST
+        for name in {bridge for bridge, _ in ports}
+        if isinstance(node := layout.nodes.get(name), Bridge) and datapath_type(node, facts) == "system"
+    }
     return {
-        end: port_limits(layout, meters, end, items) for _, end in ports if marks_packets or end in meters
+        end: port_limits(layout, meters, end, items, min_bursts.get(bridge, 0))
+        for bridge, end in ports
+        if marks_packets or end in meters
     }
 
 

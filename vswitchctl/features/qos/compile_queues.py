@@ -6,24 +6,27 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.inputs import HOST, METERS, SYSTEM_DATAPATH, local_layout
+from vswitchctl.compiler.inputs import HOST, LINK_SPEEDS, METERS, OVS_VERSION, SYSTEM_DATAPATH, local_layout
 from vswitchctl.compiler.layout_parts import host_layout
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring, datapath_type
 from vswitchctl.features.qos.guaranteed_rates import (
+    FAST_UPLINK_REMEDY,
+    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
     NO_QUEUES_REMEDY,
     attachments,
     entity_of,
     find_unsupported_queues,
     guaranteed_rate,
+    has_slow_queues,
     may_have_queues,
     queue_rate,
     queued_ports,
 )
-from vswitchctl.model.state.queue import Guarantee, QueuesSpec
+from vswitchctl.model.state.queue import Guarantee, QueuesSpec, rate_text
 from vswitchctl.model.state.resources import Facts, Owner, PortKey, Remark
-from vswitchctl.model.topology import Bridge, Topology
+from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.topology.queries.current_hosts import expected
 
 DEFAULT_QUEUE = 0
@@ -44,16 +47,22 @@ class _Queues:
     """The compiled QoS queues of this host.
 
     - `ports` contains the queues of each port, keyed by (bridge, interface or uplink).
-    - `remarks` contains an error for each port whose datapath does not support the required queues.
+    - `remarks` names each port whose datapath does not support the required queues or their rate.
     """
 
     ports: Mapping[tuple[str, str], QueuesSpec] = field(default_factory=dict)
     remarks: Mapping[Owner, Remark] = field(default_factory=dict)
 
 
-@step(host_layout, local_layout, HOST, SYSTEM_DATAPATH, METERS, compare=True)
+@step(host_layout, local_layout, HOST, SYSTEM_DATAPATH, METERS, LINK_SPEEDS, OVS_VERSION, compare=True)
 def _queues(
-    topology: Topology, local: Topology, host: str, system_datapath: bool, numbers: Mapping[str, int]
+    topology: Topology,
+    local: Topology,
+    host: str,
+    system_datapath: bool,
+    numbers: Mapping[str, int],
+    speeds: Mapping[str, int],
+    ovs_version: str,
 ) -> _Queues:
     if not may_have_queues(topology):
         return _Queues()
@@ -66,28 +75,28 @@ def _queues(
 
     with_incoming_vms, _ = expected(topology, local, host)
     ports = attachments(with_incoming_vms)
-    return _Queues(
-        {
-            (ports[port.end], port.end): QueuesSpec(
-                port.rate,
-                tuple(
-                    sorted(
-                        Guarantee(
-                            queue_number(numbers[end]), min_rate, Owner(topology.name, f"interfaces/{end}")
-                        )
-                        for end, min_rate in port.shares.items()
-                    )
-                ),
+    specs, remarks = {}, {}
+    for port in queued_ports(with_incoming_vms, on_kernel, attachments(local), ports):
+        node = topology.nodes.get(port.end)
+        # The default of Open vSwitch 3.1 is wrong for most link speeds (netdev_features_to_bps).
+        rate = port.rate_on(node.interfaces if isinstance(node, Uplink) else (), speeds)
+        if rate > MAX_QUEUE_RATE and has_slow_queues(ovs_version):
+            remarks[Owner(topology.name, entity_of(port.end))] = Remark(
+                "in-sync",
+                f"the uplink sends at most 34gbit instead of {rate_text(rate)}, because this version of Open "
+                f"vSwitch has no faster queues; {FAST_UPLINK_REMEDY}",
             )
-            for port in queued_ports(with_incoming_vms, on_kernel, attachments(local), ports)
-        },
-        {
-            Owner(topology.name, entity_of(end)): Remark(
-                "failed", f"bridge '{bridge}': {NO_QUEUES_REASON}; {NO_QUEUES_REMEDY}"
-            )
-            for end, bridge in find_unsupported_queues(local, on_kernel)
-        },
-    )
+            rate = MAX_QUEUE_RATE
+        guarantees = (
+            Guarantee(queue_number(numbers[end]), min_rate, Owner(topology.name, f"interfaces/{end}"))
+            for end, min_rate in port._replace(rate=rate).shares.items()
+        )
+        specs[ports[port.end], port.end] = QueuesSpec(rate, tuple(sorted(guarantees)))
+    for end, bridge in find_unsupported_queues(local, on_kernel):
+        remarks[Owner(topology.name, entity_of(end))] = Remark(
+            "failed", f"bridge '{bridge}': {NO_QUEUES_REASON}; {NO_QUEUES_REMEDY}"
+        )
+    return _Queues(specs, remarks)
 
 
 @step(host_wiring, _queues)

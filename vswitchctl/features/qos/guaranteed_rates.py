@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.qos import rate_bits
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
 from vswitchctl.topology.graph.components import components
 
@@ -30,6 +31,19 @@ NO_QUEUES_REMEDY = (
     "queues, remove 'mechanism' and 'min_rate'. The limits 'max_rate' and 'max_pps' do not need queues"
 )
 
+MAX_QUEUE_RATE = 0xFFFFFFFF * 8 // 1000 * 1000
+"""The maximum rate of a queue in Open vSwitch 3.1, in bit/s.
+
+That version stores the rate as a 32-bit number of bytes per second (struct htb_class in lib/netdev-linux.c).
+"""
+
+FAST_UPLINK_REMEDY = "upgrade to Open vSwitch 3.2 or later, or give the uplink a 'rate' of at most 34gbit"
+
+
+def has_slow_queues(ovs_version: str) -> bool:
+    """Return whether this version of Open vSwitch supports rates only up to MAX_QUEUE_RATE."""
+    return parse_version(ovs_version) < (3, 2)
+
 
 class QueuedPort(NamedTuple):
     """A bridge port that has QoS queues.
@@ -47,6 +61,13 @@ class QueuedPort(NamedTuple):
     def promised(self) -> int:
         """Return the sum of the guaranteed rates on this port, in bit/s."""
         return sum(self.guaranteed.values())
+
+    def rate_on(self, devices: Iterable[str], speeds: Mapping[str, int]) -> int:
+        """Return the port's rate on the given devices, or 0 if it depends on an unknown link speed.
+
+        All members of a bond get the same rate, so the fastest one counts.
+        """
+        return self.rate or max((speeds.get(device, 0) for device in devices), default=0)
 
     @property
     def shares(self) -> Mapping[str, int]:

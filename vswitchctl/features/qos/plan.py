@@ -7,12 +7,15 @@ from collections.abc import Callable, Collection, Mapping
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import (
+    FAST_UPLINK_REMEDY,
+    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
     NO_QUEUES_REMEDY,
     QueuedPort,
     attachments,
     entity_of,
     find_unsupported_queues,
+    has_slow_queues,
     may_have_queues,
     queued_ports,
 )
@@ -30,8 +33,9 @@ def refuse_uplink_queues(
     ovs: ObservedOvs,
     qdiscs: Callable[[], Mapping[str, str]],
     speeds: Callable[[Collection[str]], Mapping[str, int]],
+    ovs_version: Callable[[], str],
 ) -> None:
-    """Raise Conflict if an uplink's queues would replace an existing qdisc or exceed the link speed.
+    """Raise Conflict if an uplink's queues would replace an existing qdisc or cannot have their rate.
 
     The check changes nothing on the host.
 
@@ -70,6 +74,15 @@ def refuse_uplink_queues(
                 ),
             )
         _refuse_rate_above_link_speed(device, port, link_speeds.get(device, 0))
+        rate = port.rate_on([device], link_speeds)
+        if rate > MAX_QUEUE_RATE and has_slow_queues(ovs_version()):
+            raise Conflict(
+                (
+                    f"nodes/{port.end}: the queues of device '{device}' need a rate of {rate_text(rate)}, "
+                    "but Open vSwitch before version 3.2 supports only 34gbit"
+                ),
+                FAST_UPLINK_REMEDY,
+            )
 
 
 def _refuse_rate_above_link_speed(device: str, port: QueuedPort, speed: int) -> None:
@@ -132,7 +145,9 @@ def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[s
 
 def refuse_on_host(host: HostCheck) -> None:
     """Raise Conflict if this host cannot provide the queues and meters that the topology needs."""
-    refuse_uplink_queues(host.topology, host.facts, host.ovs, host.read_qdiscs, host.read_speeds)
+    refuse_uplink_queues(
+        host.topology, host.facts, host.ovs, host.read_qdiscs, host.read_speeds, host.read_ovs_version
+    )
     refuse_unenforced(host.topology, host.facts, host.read_max_meters)
 
 

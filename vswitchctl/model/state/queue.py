@@ -37,8 +37,8 @@ class Guarantee(NamedTuple):
 class QueuesSpec:
     """The QoS queues of a port.
 
-    `rate` is the total limit in bits per second, or 0 for the link speed. `guaranteed` lists the queues that
-    have a minimum rate, sorted by ID.
+    `rate` is the total limit in bits per second, or 0 if the link speed is unknown. `guaranteed` lists the
+    queues that have a minimum rate, sorted by ID.
     """
 
     rate: int = 0

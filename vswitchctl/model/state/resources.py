@@ -104,8 +104,7 @@ class VethEnd:
     - `mac` is None if the kernel chooses the MAC address.
     - `master` is the Linux bridge in the root namespace that the device is attached to, if any.
     - `addresses` contains IP addresses in CIDR form.
-    - `tx_checksum` is false if the frames enter the userspace datapath, which does not complete offloaded
-      checksums.
+    - `tx_checksum` is false if the receiver needs complete checksums, as the userspace datapath does.
     """
 
     namespace: str
@@ -581,6 +580,8 @@ class Facts:
     - `moved` contains the uplink NICs for which the host uses a substitute device, such as 'eth0-host'.
     - `missing_modules` contains the NAT helper modules that the kernel cannot load.
     - `failed_probes` contains the health checks that the targets of port forwards currently fail.
+    - `link_speeds` holds the speed in bit/s of each uplink device that has queues.
+    - `ovs_version` is the version of Open vSwitch. It is known only if an uplink has queues.
     """
 
     ofports: Mapping[PortKey, int] = field(default_factory=dict)
@@ -595,6 +596,8 @@ class Facts:
     moved: frozenset[str] = frozenset()
     missing_modules: frozenset[str] = frozenset()
     failed_probes: frozenset[ProbeKey] = frozenset()
+    link_speeds: Mapping[str, int] = field(default_factory=dict)
+    ovs_version: str = ""
 
 
 @dataclass(frozen=True, slots=True)

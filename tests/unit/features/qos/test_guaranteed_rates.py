@@ -264,9 +264,9 @@ def observed(*ports: OvsPortSpec) -> ObservedOvs:
 
 
 def test_the_host_s_own_qdisc_and_the_speed_of_a_device_are_looked_at_before() -> None:
-    def refuse(ovs: ObservedOvs, kinds: dict[str, str], speed: int) -> None:
+    def refuse(ovs: ObservedOvs, kinds: dict[str, str], speed: int, version: str = "3.1.0") -> None:
         refuse_uplink_queues(
-            topology(), KERNEL, ovs, lambda: kinds, lambda names: dict.fromkeys(names, speed)
+            topology(), KERNEL, ovs, lambda: kinds, lambda names: dict.fromkeys(names, speed), lambda: version
         )
 
     refuse(observed(), {"eth2": "htb"}, 10**9)
@@ -287,6 +287,40 @@ def test_the_host_s_own_qdisc_and_the_speed_of_a_device_are_looked_at_before() -
         ),
     ):
         refuse(observed(), {}, 10**7)
+    refuse(observed(), {}, 25 * 10**9)
+    refuse(observed(), {}, 40 * 10**9, "3.2.0")
+    with pytest.raises(Conflict, match="nodes/wan: the queues of device 'eth1' need a rate of 40gbit"):
+        refuse(observed(), {}, 40 * 10**9)
+
+
+@pytest.mark.parametrize(
+    ("rate", "speed", "version", "expected", "is_throttled"),
+    [
+        (None, 2500, "3.1.0", "2500mbit", False),
+        (None, 25_000, "3.1.0", "25gbit", False),
+        (None, 100_000, "3.5.0", "100gbit", False),
+        (None, 40_000, "3.1.0", "34359738kbit", True),
+        ("40gbit", 100_000, "3.1.0", "34359738kbit", True),
+        ("1gbit", 100_000, "3.1.0", "1gbit", False),
+    ],
+)
+def test_an_uplink_is_shaped_to_its_speed_as_far_as_open_vswitch_can(
+    rate: str | None, speed: int, version: str, expected: str, is_throttled: bool
+) -> None:
+    wan = {"kind": "uplink", "interface": "eth1", "network": "web", "rate": rate}
+    facts = replace(KERNEL, link_speeds={"eth1": speed * 10**6}, ovs_version=version)
+    desired = compiled(topology(nodes__wan=wan), facts)
+    assert queues(desired)["br-b--wan"].startswith(f"at most {expected}, ")
+    assert (Owner("t", "nodes/wan") in desired.remarks) == is_throttled
+
+
+@pytest.mark.parametrize("burst", [{}, {"burst": "100kbit"}])
+def test_a_meter_of_the_kernel_datapath_has_room_for_a_batch_of_segments(burst: dict[str, str]) -> None:
+    slow = {"max_rate": {"out": "1mbit"}} | ({"burst": {"out": burst["burst"]}} if burst else {})
+    limited = topology(qos={"gold": slow, "tin": {"dscp": "ef"}, "line": {"dscp": "ef"}})
+    for facts, kilobits in ((KERNEL, 525), (Facts(), 100 if burst else 250)):
+        (meter,) = compiled(limited, facts).meters["br-a"].values()
+        assert f"burst_size={kilobits}" in meter_text(meter)
 
 
 def test_a_qdisc_that_came_after_a_plan_is_looked_at_for_the_same_layout() -> None:
