@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from tests.support.scenarios.service_isolation import (
 )
 from tests.support.traffic.dhcp_clients import Dhcp6Client, lease_ipv4
 from tests.support.traffic.pings import until_addressed
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.default
 
@@ -49,6 +50,23 @@ def test_a_client_has_its_lease_and_names(stack: Stack, tmp_path: Path) -> None:
         assert "system@" in run("ovs-dpctl", "show")
     finally:
         stack.cli("destroy", "served", "--yes")
+
+
+@pytest.mark.full
+def test_each_dhcp_reply_has_a_finished_checksum(stack: Stack, tmp_path: Path) -> None:
+    """The first reply passes through ovs-vswitchd, which finishes its checksum in any case."""
+    file = tmp_path / "served.yaml"
+    file.write_text(TOPOLOGY)
+    stack.apply(file)
+    capture = ["ip", "netns", "exec", "web1", "tcpdump", "-Zroot", "-nvv", "-c4", "-ieth0", "udp src port 67"]
+    with subprocess.Popen(capture, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as tcpdump:
+        try:
+            assert "listening" in tcpdump.stderr.readline()
+            for _ in range(2):
+                assert lease_ipv4("web1") == "10.1.0.11"
+            assert tcpdump.communicate(timeout=PATIENCE)[0].count("udp sum ok") == 4
+        finally:
+            tcpdump.kill()
 
 
 @pytest.mark.full

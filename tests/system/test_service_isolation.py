@@ -252,7 +252,7 @@ def test_an_endpoint_cannot_end_the_ipv6_lease_of_another(service: Host, message
 def test_a_client_releases_its_ipv6_lease_and_cannot_disable_its_reservation(service: Host) -> None:
     client = Dhcp6Client(VICTIM.namespace)
     assert client.lease() == VICTIM.ip6
-    send_dhcp6(service, VICTIM, client.message(dhcp_clients.DECLINE, VICTIM.ip6))
+    assert client.decline(VICTIM.ip6) == 0
     client.release(VICTIM.ip6)
     assert Dhcp6Client(VICTIM.namespace).lease() == VICTIM.ip6
 

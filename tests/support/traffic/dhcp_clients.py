@@ -81,6 +81,10 @@ class Dhcp6Client:
         """Release the address, and wait for the server's reply."""
         self._exchange(RELEASE, address)
 
+    def decline(self, address: str) -> int:
+        """Report that the address is in use, and return the status code of the server's reply."""
+        return int.from_bytes(self._reply_options(DECLINE, address)[STATUS][:2])
+
     def message(self, message_type: int, address: str | None) -> bytes:
         """Return a message of this client, which a test may also send from another namespace."""
         wanted = _option(IA_ADDRESS, IPv6Address(address).packed + bytes(8)) if address else b""

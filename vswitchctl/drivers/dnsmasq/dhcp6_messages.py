@@ -17,7 +17,7 @@ from ipaddress import IPv6Address
 from typing import Final, NamedTuple
 
 # RFC 8415 defines the message types (section 7.3), options (section 21) and status codes (section 21.13).
-SOLICIT, ADVERTISE, REQUEST, CONFIRM, RENEW, REBIND, REPLY, RELEASE = range(1, 9)
+SOLICIT, ADVERTISE, REQUEST, CONFIRM, RENEW, REBIND, REPLY, RELEASE, DECLINE = range(1, 10)
 INFORMATION_REQUEST, RELAY_FORWARD = 11, 12
 CLIENT_ID, SERVER_ID, IA_NA, IA_TA, IA_ADDRESS = range(1, 6)
 PREFERENCE, RELAY_MESSAGE, STATUS, RAPID_COMMIT, INTERFACE_ID = 7, 9, 13, 14, 18
@@ -25,7 +25,7 @@ SUCCESS, NO_ADDRESSES, NOT_ON_LINK = 0, 2, 4
 CLIENT_MAC: Final = 79
 """A relay reports the client's MAC address in this option (RFC 6939)."""
 
-SERVED_TYPES: Final = (SOLICIT, REQUEST, CONFIRM, RENEW, REBIND, RELEASE, INFORMATION_REQUEST)
+SERVED_TYPES: Final = (SOLICIT, REQUEST, CONFIRM, RENEW, REBIND, RELEASE, DECLINE, INFORMATION_REQUEST)
 
 _HEADER_BYTES, _RELAY_HEADER_BYTES = 4, 34
 _IA_HEADER_BYTES: Final = {IA_NA: 12, IA_TA: 4}
@@ -74,7 +74,7 @@ def parse_request(message: bytes) -> Request | None:
     is_valid = (
         kind in SERVED_TYPES
         and len(values.get(CLIENT_ID, b"")) >= _MIN_DUID_BYTES
-        and (SERVER_ID in values) == (kind in (REQUEST, RENEW, RELEASE))
+        and (SERVER_ID in values) == (kind in (REQUEST, RENEW, RELEASE, DECLINE))
         and (kind != CONFIRM or request.addresses)
     )
     return request if is_valid else None
@@ -118,7 +118,7 @@ def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes |
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
     )
     kind = REPLY
-    if request.kind == RELEASE:
+    if request.kind in (RELEASE, DECLINE):
         body += _status(SUCCESS)
     elif request.kind == CONFIRM:
         body += _status(NOT_ON_LINK if request.addresses.difference(*reserved) else SUCCESS)

@@ -14,6 +14,7 @@ import socket
 import struct
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv6Address
+from itertools import chain
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.dnsmasq import dhcp6_messages as messages
@@ -62,7 +63,7 @@ class Dhcp6Proxy:
         self._reservations = Reservations(instance.directory)
         self._pending: dict[bytes, tuple[Client, messages.Request, messages.Reserved]] = {}
         self._relay: socket.socket | None = None
-        self._next_warning = 0.0
+        self._next_warning = self._next_decline_warning = 0.0
 
     async def run(self) -> None:
         """Forward the clients' DHCPv6 messages to dnsmasq until the task is cancelled."""
@@ -86,6 +87,8 @@ class Dhcp6Proxy:
         if request is None or not self._reservations.subnets:
             return
         reserved = self._reservations.ipv6_by_subnet(client.mac)
+        if request.kind == messages.DECLINE:
+            self._warn_of_duplicates(mac, request, reserved)
         link = reserved[0][0] if reserved else self._reservations.subnets[0].network_address
         token = os.urandom(8)
         forwarded = messages.relay_forward(request, client.mac, link, token)
@@ -123,6 +126,17 @@ class Dhcp6Proxy:
             asyncio.get_running_loop().remove_reader(self._relay)
             self._relay.close()
             self._relay = None
+
+    def _warn_of_duplicates(self, mac: bytes, decline: messages.Request, reserved: messages.Reserved) -> None:
+        """Log that a client has found its own address in use (RFC 8415 section 18.3.8)."""
+        duplicates = sorted(decline.addresses.intersection(chain.from_iterable(reserved)))
+        now = asyncio.get_running_loop().time()
+        if duplicates and now >= self._next_decline_warning:
+            self._next_decline_warning = now + WARNING_INTERVAL
+            LOG.warning(
+                "the DHCPv6 client %s of %s has declined its address %s, because another machine uses it",
+                mac.hex(":"), self._instance.owner, ", ".join(map(str, duplicates)),
+            )  # fmt: skip
 
     def _warn(self, error: Exception) -> None:
         now = asyncio.get_running_loop().time()

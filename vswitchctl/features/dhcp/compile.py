@@ -93,9 +93,9 @@ def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None
         link = Owner(topology.name, f"networks/{network}/{bridge}")  # Each veth pair needs its own ID.
         addresses = frozenset(map(str, service_addresses(topology, network)))
         mtu, mac = builder.mtus[network], topology.service_mac(network)
-        inside = VethEnd(
-            namespace, DEVICE, mtu, mac=mac, addresses=addresses, tx_checksum=builder.tx_checksum
-        )
+        # Even the kernel datapath needs finished checksums here. vhost-net passes an unfinished one to the
+        # guest, where a DHCP client that reads raw frames discards the reply (FreeBSD bug 263229).
+        inside = VethEnd(namespace, DEVICE, mtu, mac=mac, addresses=addresses, tx_checksum=False)
         builder.netlink.namespaces[namespace] = NamespaceSpec(owner, frozenset())
         builder.netlink.veths[link.text] = VethSpec(link, VethEnd(ROOT, namespace, mtu), inside)
         builder.add_port(bridge, service_end(network), namespace, OvsPortSpec(owner))
