@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import signal
 import socket
 
@@ -197,3 +198,14 @@ def test_the_port_closes_when_the_relay_dies(site) -> None:
     until(lambda: server.filter.pid is None, "the filter has exited")
     member.embedded.up_intent()
     assert server.gate.pid and server.filter.pid
+
+
+def test_the_members_use_the_newest_tls_version_that_their_server_knows(site) -> None:
+    member = site.members[0]
+    version = re.search(r"(\d+)\.(\d+)", run("ovsdb-server", "--version"))
+    context = Identity(member.settings.pki_dir / "database").context()
+    with (
+        socket.create_connection((member.ip, 6643), 30) as plain,
+        context.wrap_socket(plain, server_hostname=member.ip) as secured,
+    ):
+        assert secured.version() == ("TLSv1.3" if tuple(map(int, version.groups())) >= (3, 5) else "TLSv1.2")

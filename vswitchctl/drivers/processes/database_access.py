@@ -7,6 +7,7 @@ from typing import Final
 
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.database_copy import DATABASE, transact
+from vswitchctl.drivers.processes.server_versions import installed_version
 
 HOST_ROLE: Final = "host"
 """The RBAC role that a member before release 0.9.0 gives to the hosts that connect to its relay."""
@@ -48,9 +49,12 @@ def tls_arguments(directory: Path) -> tuple[str, ...]:
     Raises UserError if a certificate or key file is missing or invalid.
     """
     Identity(directory).context()
+    # Before version 3.5, ovsdb-server knows neither TLS 1.3 nor the plus sign, and ignores an option that
+    # contains them (stream_ssl_set_protocols in lib/stream-ssl.c).
+    protocols = "TLSv1.2+" if (installed_version() or ()) >= (3, 5) else "TLSv1.2"
     return (
         f"--private-key={directory / 'host.key'}",
         f"--certificate={directory / 'host.crt'}",
         f"--ca-cert={directory / 'ca.crt'}",
-        "--ssl-protocols=TLSv1.2",
+        f"--ssl-protocols={protocols}",
     )

@@ -35,5 +35,11 @@ def lacks_compatibility_options(pid: int) -> bool:
 
 def aborts_on_conversion_without_data() -> bool:
     """Check whether the installed ovsdb-server is one of the versions that abort."""
+    version = installed_version()
+    return version is not None and version < (3, 1, 2)
+
+
+def installed_version() -> tuple[int, ...] | None:
+    """Return the version of the installed ovsdb-server, or None if the program does not print one."""
     version = re.search(r"\d+\.\d+\.\d+", program_output(find_program("ovsdb-server"), "--version") or "")
-    return version is not None and parse_version(version[0]) < (3, 1, 2)
+    return None if version is None else parse_version(version[0])
