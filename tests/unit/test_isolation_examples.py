@@ -26,7 +26,14 @@ ALWAYS = {
     "mirror across tenants",
 }
 WITH_ZONES = {"audit passes a packet", "audited endpoint sends", "filtered endpoint sends", "health check"}
-RARE = {"two sensors", "shared flood", "mirror behind an ACL", "mirrored target", "captured source"}
+RARE = {
+    "two sensors",
+    "shared flood",
+    "mirror behind an ACL",
+    "mirrored target",
+    "captured source",
+    "affinity",
+}
 
 
 def features(example: Example) -> Iterator[str]:
@@ -54,6 +61,7 @@ def features(example: Example) -> Iterator[str]:
         "audited endpoint sends": any(sender.is_audited for sender in example.senders),
         "filtered endpoint sends": any(sender.rules and not sender.is_audited for sender in example.senders),
         "health check": any(station.is_checked for station in example.stations),
+        "affinity": '"affinity": "client"' in json.dumps(example.document),
         "health check across hosts": any(s.is_checked and s.host not in nat_hosts for s in example.stations),
     }
     return (name for name, holds in conditions.items() if holds)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import permutations, product
+from random import Random
 from typing import Any
 
 from tests.support.isolation.generator import Generator, interface_name
@@ -97,7 +98,8 @@ class _MonitoredGenerator(Generator):
         )
         forward["to"] = [interface_name(first.target), interface_name(second)]
         forward["check"] = self.random.choice(("tcp", "/healthz"))
-        forward["affinity"] = self.random.choice(("none", "client"))
+        # A separate generator keeps the other choices of the selected seeds as they are.
+        forward["affinity"] = Random(repr(forward)).choice(("none", "client"))
 
     def ensure_sender(self, candidates: Sequence[Station]) -> None:
         """Let one of the candidates misbehave, unless one of them already does."""
