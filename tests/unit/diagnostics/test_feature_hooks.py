@@ -49,7 +49,7 @@ def test_doctor_sorts_the_checks_of_features_among_its_own() -> None:
     areas = [check.run.__module__.removesuffix(".doctor").rpartition(".")[2] for check in checks]
     assert " ".join(areas) == (
         "processes cluster_address switch database files certificates kernel mtu qos addresses bonds tunnels "
-        "foreign libvirt subnets dhcp dhcp"
+        "foreign libvirt libvirt subnets dhcp dhcp"
     )
     covered = [area for area, check in zip(areas, checks, strict=True) if check.is_covered_by_health]
     assert covered == ["bonds", "tunnels", "libvirt", "dhcp"]
