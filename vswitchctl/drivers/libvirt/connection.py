@@ -21,8 +21,8 @@ from vswitchctl.drivers.libvirt.domain_reader import (
     is_incoming,
     placeholder_domain,
     read_domain,
-    read_networks,
 )
+from vswitchctl.drivers.libvirt.network_reader import NetworkReader
 from vswitchctl.drivers.libvirt.reader_pool import ReaderPool
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
@@ -119,6 +119,8 @@ class Connection:
         self._delay = 0.0
         self._connection: Any = None
         self._readers: ReaderPool[Domain | None] | None = None
+        self._networks: NetworkReader | None = None
+        self._unsubscribers: list[Callable[[], object]] = []
         self._refreshes = self._refreshed = 0
         self._answered = False
         self._failing = frozenset[str]()
@@ -249,9 +251,6 @@ class Connection:
             self._coming.discard(uuid)
         self._mark(uuid)
 
-    def _network_event(self, *_: Any) -> None:
-        self._mark(None)
-
     def _closed(self, _connection: Any, reason: int, _opaque: Any) -> None:
         with self._wake:
             reasons = {
@@ -287,12 +286,16 @@ class Connection:
 
     def _await_work(self) -> bool:
         """Wait until a read or a reconnection is due. Return False if the connection is being closed."""
+        # No event announces that a stopped virtnetworkd is back.
+        lacks_networks = bool(self.told.networks and self._networks and self._networks.is_unavailable)
+        retry_interval = MAX_RETRY_INTERVAL if self._failing or lacks_networks else None
         with self._wake:
             if self._connection is None:
                 self._wake.wait_for(lambda: self._closing, self._delay)
                 self._delay = min(max(self._delay * 2, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL)
-            elif not self._wake.wait_for(self._has_work, MAX_RETRY_INTERVAL if self._failing else None):
+            elif not self._wake.wait_for(self._has_work, retry_interval):
                 self._dirty |= self._failing
+                self._all_dirty = lacks_networks
             return not self._closing
 
     def _has_work(self) -> bool:
@@ -346,18 +349,17 @@ class Connection:
             if error.get_error_code() != libvirt.VIR_ERR_NO_SUPPORT:
                 raise
         connection.registerCloseCallback(self._closed, None)
-        connection.domainEventRegisterAny(None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, self._life_event, None)
-        for event in _DOMAIN_EVENTS:
-            connection.domainEventRegisterAny(None, event, self._domain_event, None)
-        job = libvirt.VIR_DOMAIN_EVENT_ID_JOB_COMPLETED
-        connection.domainEventRegisterAny(None, job, self._job_event, None)
-        try:
-            event = libvirt.VIR_NETWORK_EVENT_ID_LIFECYCLE
-            connection.networkEventRegisterAny(None, event, self._network_event, None)
-        except libvirt.libvirtError as error:
-            if not connection.isAlive():
-                raise
-            LOG.info("cannot subscribe to the network events of libvirt at %s: %s", self.uri, error)
+        self._unsubscribers.append(connection.unregisterCloseCallback)
+        callbacks = {
+            libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE: self._life_event,
+            **dict.fromkeys(_DOMAIN_EVENTS, self._domain_event),
+            libvirt.VIR_DOMAIN_EVENT_ID_JOB_COMPLETED: self._job_event,
+        }
+        for event, callback in callbacks.items():
+            subscription = connection.domainEventRegisterAny(None, event, callback, None)
+            self._unsubscribers.append(partial(connection.domainEventDeregisterAny, subscription))
+        self._networks = NetworkReader(connection, self.uri, partial(self._mark, None))
+        self._unsubscribers.append(self._networks.close)
         with self._wake:
             self._all_dirty = True
         self.attempted.set()
@@ -379,9 +381,11 @@ class Connection:
         readers, self._readers = self._readers, None
         if readers is not None:
             readers.close()
-        if connection is not None:
+        # A callback keeps its connection open, even after `close`.
+        steps, self._unsubscribers, self._networks = self._unsubscribers, [], None
+        for step in () if connection is None else (*steps, connection.close):
             try:
-                connection.close()
+                step()
             except libvirt.libvirtError as error:
                 LOG.debug("libvirt at %s: %s", self.uri, error)
         with self._wake:
@@ -450,15 +454,6 @@ class Connection:
         }
 
     def _read_networks(self) -> dict[str, LibvirtNetwork]:
-        """Read libvirt's networks, or return the cached networks if libvirt cannot list them.
-
-        Domains must stay readable when networks are unavailable. For example, a host with modular libvirt
-        daemons need not run virtnetworkd if it has no libvirt networks.
-        """
-        try:
-            return read_networks(self._connection, self.uri)
-        except libvirt.libvirtError as error:
-            if not self._connection.isAlive():
-                raise
-            LOG.debug("cannot read the networks of libvirt at %s: %s", self.uri, error)
-            return self.told.networks
+        """Read libvirt's networks, or return the cached networks if libvirt cannot list them."""
+        networks = self._networks.read() if self._networks else None
+        return self.told.networks if networks is None else networks
