@@ -88,8 +88,8 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
     report("files")
     if units := [path.name for file in SYSTEM_FILES if _is_present_unit(path := Path(file.path))]:
         call_systemctl("disable", *units)
-    for path in _delete_files():
-        tell(f"Kept {path}, because it was edited on this host.")
+    for edited_file in _delete_files():
+        tell(f"Kept {edited_file}, because it was edited on this host.")
     call_systemctl("daemon-reload")
     tell(f"Deleted the systemd units, the libvirt hooks and the link {LINK}.")
 
