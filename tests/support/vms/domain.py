@@ -56,6 +56,7 @@ def domain(name: str, nics: Sequence[Nic], console: str, more: str = "") -> str:
     words = [f"net={nic.mac},{nic.net}" for nic in nics if nic.net]
     # The kernel's command line takes no spaces in a word.
     plain = "".join(c for c in name if c.isascii() and c.isalnum())
+    # Without no_timer_check, the kernel panics if a busy machine delays its first timer interrupts.
     return (
         f"<domain type='qemu'><name>{escape(name)}</name><memory unit='MiB'>96</memory><vcpu>1</vcpu>"
         f"<os><type arch='x86_64' machine='pc'>hvm</type><kernel>{guest_files()}/vmlinuz</kernel>"
