@@ -11,14 +11,11 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.interrupted_migration import ended_by_interrupt
-from vswitchctl.cli.common.output import console, print_json, print_table, print_text
+from vswitchctl.cli.common.output import print_json, print_table, print_text
+from vswitchctl.cli.migration_progress import show_progress
 
 if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
-
     from vswitchctl.model.views.vms import EvacuationProgress, MigrationProgress
-
-MIB = 2**20
 
 
 class LeftBehind(StrEnum):
@@ -96,6 +93,29 @@ Leave = Annotated[
         ),
     ),
 ]
+AutoConverge = Annotated[
+    bool,
+    typer.Option(
+        "--auto-converge",
+        help="Slow the VM down if it changes its memory faster than the migration can copy it.",
+    ),
+]
+TimeLimit = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=2**31 - 1,
+        metavar="SECONDS",
+        help=(
+            "Abort the migration of a VM after this time, unless post-copy has begun. The VM then stays on "
+            "the source host. Default: no limit."
+        ),
+    ),
+]
+SkipPortCheck = Annotated[
+    bool,
+    typer.Option("--skip-port-check", help="Do not test the ports of the destination host first."),
+]
 
 
 def migrate(
@@ -138,6 +158,9 @@ def migrate(
     copy_disks: CopyDisks = False,
     overwrite_disks: OverwriteDisks = False,
     leave: Leave = None,
+    auto_converge: AutoConverge = False,
+    time_limit: TimeLimit = None,
+    skip_port_check: SkipPortCheck = False,
     json: JsonOption = False,
 ) -> None:
     """Migrate a VM to another host.
@@ -166,16 +189,17 @@ def migrate(
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
         copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
+        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check,
     )  # fmt: skip
     with (
         context.client(ctx, source) as client,
         context.client(ctx, source) as abort_client,
-        _create_progress_bars() as bars,
+        show_progress(json=json) as display,
     ):
-        bar = bars.add_task(domain, total=None, said="")
+        display.add(domain, "preparing")
         with ended_by_interrupt(lambda: abort_client.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
             for progress in client.migrate(domain, request):
-                _update_bar(bars, bar, progress)
+                display.show(domain, progress)
     if json:
         print_json(progress)
     elif progress.total:
@@ -217,6 +241,9 @@ def evacuate(
     copy_disks: CopyDisks = False,
     overwrite_disks: OverwriteDisks = False,
     leave: Leave = None,
+    auto_converge: AutoConverge = False,
+    time_limit: TimeLimit = None,
+    skip_port_check: SkipPortCheck = False,
     json: JsonOption = False,
 ) -> None:
     """Migrate all VMs of a host to other hosts.
@@ -238,20 +265,18 @@ def evacuate(
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
         copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
+        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check,
     )  # fmt: skip
     results: dict[str, EvacuationProgress] = {}
     with (
         context.client(ctx, host) as client,
         context.client(ctx, host) as abort_client,
-        _create_progress_bars() as bars,
+        show_progress(json=json) as display,
+        ended_by_interrupt(lambda: abort_client.send("DELETE", "/evacuation")),
     ):
-        tasks: dict[str, TaskID] = {}
-        with ended_by_interrupt(lambda: abort_client.send("DELETE", "/evacuation")):
-            for step in client.evacuate(request):
-                results[step.guest] = step
-                if step.guest not in tasks:
-                    tasks[step.guest] = bars.add_task(step.guest, total=None, said="")
-                _update_bar(bars, tasks[step.guest], step)
+        for step in client.evacuate(request):
+            results[step.guest] = step
+            display.show(step.guest, step)
     if json:
         print_json(tuple(results.values()))
     elif results:
@@ -273,33 +298,3 @@ def _format_duration(last: MigrationProgress) -> str:
     if last.downtime_ms is None:
         return f"{last.seconds:.1f} s"
     return f"{last.seconds:.1f} s (VM downtime: {last.downtime_ms} ms)"
-
-
-def _create_progress_bars() -> Progress:
-    """Create a progress display that shows the migration phase and the copied memory of each VM."""
-    from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-
-    terminal = console(err=True)
-    columns = (
-        TextColumn("{task.description}", markup=False),
-        BarColumn(),
-        TextColumn("{task.fields[said]}", markup=False),
-        TimeElapsedColumn(),
-    )
-    return Progress(*columns, console=terminal, transient=True, disable=not terminal.is_terminal)
-
-
-def _update_bar(bars: Progress, bar: TaskID, step: MigrationProgress) -> None:
-    if step.disk_total and not step.total:  # libvirt copies the disks before the memory.
-        disk_bytes = step.disk_total - step.disk_remaining
-        label = f"{step.phase}, disks copied: {disk_bytes / MIB:.0f} of {step.disk_total / MIB:.0f} MiB"
-        bars.update(bar, completed=disk_bytes, total=step.disk_total, said=label)
-        return
-    copied = (step.total - step.remaining) / MIB
-    label = f"{step.phase}, memory copied: {copied:.0f} of {step.total / MIB:.0f} MiB"
-    if step.downtime_ms is not None:
-        label += f", {step.downtime_ms} ms downtime"
-    bars.update(
-        bar, completed=step.total - step.remaining, total=step.total or None,
-        said=label if step.total else step.phase,
-    )  # fmt: skip

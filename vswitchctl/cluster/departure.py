@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import socket
-
-from vswitchctl.cluster.members import CONNECT_TIMEOUT, LEAVE_SECONDS, Cluster
+from vswitchctl.cluster.members import LEAVE_SECONDS, Cluster
+from vswitchctl.cluster.ports import is_listening
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.member_file import read_member_addresses
@@ -62,8 +61,4 @@ class Departure:
 
 def _is_listening(address: str) -> bool:
     member = member_address(address)
-    try:
-        socket.create_connection((str(member.address), member.port), CONNECT_TIMEOUT).close()
-    except OSError:
-        return False
-    return True
+    return is_listening((str(member.address), member.port))

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import json
 import shutil
-import socket
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -21,6 +20,7 @@ from vswitchctl.cluster.server_update import restart_if_updated
 from vswitchctl.cluster.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
+from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.drivers.processes.database_access import grant_roles
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
@@ -475,12 +475,10 @@ def check_reachable(members: Sequence[ServerAddress]) -> None:
     """Raise Unreachable if none of the given cluster members accepts a TCP connection."""
     reasons = []
     for member in members:
-        try:
-            socket.create_connection((str(member.address), member.port), CONNECT_TIMEOUT).close()
-        except OSError as error:
-            reasons.append(f"{member}: {error.strerror or error}")
-        else:
+        error = probe_port((str(member.address), member.port), CONNECT_TIMEOUT)
+        if error is None:
             return
+        reasons.append(f"{member}: {error.strerror or error}")
     raise Unreachable(
         f"cannot connect to any member of the cluster: {', '.join(reasons)}",
         "to see the addresses of the members, run 'vswitchctl db status' on a host in the cluster",

@@ -10,6 +10,7 @@ from typing import Final
 
 from vswitchctl.cluster.members import CONNECT_TIMEOUT
 from vswitchctl.cluster.records import Location
+from vswitchctl.drivers.port_probe import Socket, probe_port
 from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.time_scale import scaled
 
@@ -18,16 +19,9 @@ MAX_CONCURRENT_PROBES: Final = 64
 QUICK_TIMEOUT: Final = scaled(0.2)
 """A probe gets only this many seconds if every run of `status` waits for it."""
 
-Socket = tuple[str, int]
-"""An IP address and a TCP port."""
-
 
 def is_listening(address: Socket, seconds: float = CONNECT_TIMEOUT) -> bool:
-    try:
-        socket.create_connection(address, seconds).close()
-    except OSError:
-        return False
-    return True
+    return probe_port(address, seconds) is None
 
 
 def is_absent(ip: str) -> bool:

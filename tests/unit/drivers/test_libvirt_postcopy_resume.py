@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from vswitchctl.drivers.libvirt.migrate import resume_command
+from vswitchctl.drivers.libvirt.migration_job import resume_command
 from vswitchctl.model.views.vms import MigrationRequest
 
 pytestmark = pytest.mark.default  # This test needs virsh.

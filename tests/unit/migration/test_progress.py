@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.samples.libvirt_objects import Answers, domain
-from vswitchctl.drivers.libvirt import migrate
+from vswitchctl.drivers.libvirt import migrate, migration_job
 from vswitchctl.model.views.vms import MigrationRequest
 
 COPYING = {"memory_total": 64, "memory_remaining": 8}
@@ -45,7 +45,7 @@ class Migrating:
 def test_a_running_domain_is_told_to_have_run(
     stats: list[dict[str, int]], total: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(migrate, "PROGRESS_SECONDS", 0.01)
+    monkeypatch.setattr(migration_job, "PROGRESS_SECONDS", 0.01)
     running = domain(isActive=True, maxMemory=2, autostart=False)
     *_, last = migrate.migrate(Migrating(running, *stats), "test:///default", MigrationRequest(to="hv2"))
     assert (last.phase, last.total, last.remaining) == ("done", total, 0)

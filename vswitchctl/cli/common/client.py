@@ -38,6 +38,7 @@ if TYPE_CHECKING:
         EvacuationRequest,
         MigrationProgress,
         MigrationRequest,
+        MigrationWay,
     )
 
 
@@ -357,6 +358,7 @@ class Client(Transport):
         """
         from vswitchctl.model.views.vms import MigrationProgress
 
+        self._check_release(request)
         last = None
         for last in self.stream("POST", f"/vms/{quote_name(domain)}/migration", MigrationProgress, request):
             if last.error:
@@ -372,6 +374,7 @@ class Client(Transport):
         """
         from vswitchctl.model.views.vms import EvacuationProgress
 
+        self._check_release(request)
         migrating = set[str]()
         for step in self.stream("POST", "/evacuation", EvacuationProgress, request):
             ended = step.phase in ("done", "failed")
@@ -379,6 +382,13 @@ class Client(Transport):
             yield step
         if migrating:
             raise self._disconnect_error()
+
+    def _check_release(self, request: MigrationWay) -> None:
+        """Check the daemon that receives a migration request. That daemon checks the source host."""
+        from vswitchctl.model.views.inventory import HostView
+
+        for daemon in self.list("/hosts", HostView, host=".") if request.new_options() else ():
+            request.check_release(daemon.name, daemon.version)
 
     @contextmanager
     def _suggest_topology(self, name: str) -> Iterator[None]:

@@ -17,7 +17,8 @@ from vswitchctl.drivers.libvirt import calls, events
 from vswitchctl.drivers.libvirt.connection import Connection, LibvirtState
 from vswitchctl.drivers.libvirt.listening import transport
 from vswitchctl.drivers.libvirt.liveness import LivenessCheck
-from vswitchctl.drivers.libvirt.migrate import abort, migrate
+from vswitchctl.drivers.libvirt.migrate import migrate
+from vswitchctl.drivers.libvirt.migration_job import abort
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Collection
 from contextlib import closing, suppress
 from typing import Any, Final
@@ -11,6 +10,7 @@ from uuid import UUID
 import libvirt
 
 from vswitchctl.drivers.libvirt.listening import PORTS, transport
+from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import Unreachable
 from vswitchctl.time_scale import scaled
 
@@ -29,12 +29,13 @@ def find_departed_domains(address: str, domains: Collection[str]) -> set[str]:
     scheme = transport() or "tls"
     uri = f"qemu+{scheme}://{address}/system"
     port = next(port for port, name in PORTS if name == scheme)
+    # libvirt has no timeout of its own for a port that drops packets.
+    if problem := probe_port((address.strip("[]"), port), CONNECT_TIMEOUT):
+        raise Unreachable(f"cannot ask libvirt at {uri}: {problem}")
     try:
-        # libvirt has no timeout of its own for a port that drops packets.
-        socket.create_connection((address.strip("[]"), port), CONNECT_TIMEOUT).close()
         with closing(libvirt.openReadOnly(uri)) as connection:
             return {domain for domain in domains if not _runs(connection, domain)}
-    except (OSError, libvirt.libvirtError) as error:
+    except libvirt.libvirtError as error:
         raise Unreachable(f"cannot ask libvirt at {uri}: {error}") from error
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from vswitchctl.cluster.liveness import is_host_alive
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts
+from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, probe_paths
@@ -102,11 +102,10 @@ class Witness:
     def _does_kernel_reply(self, host: str) -> bool:
         registration = self._peers.registered().get(host)
         address, _, port = (registration.address if registration else "").rpartition(":")
-        try:
-            socket.create_connection((address.strip("[]"), int(port)), CONNECT_TIMEOUT).close()
-        except (OSError, ValueError) as error:
-            return isinstance(error, ConnectionRefusedError)
-        return True
+        if not port.isdecimal():
+            return False
+        error = probe_port((address.strip("[]"), int(port)), CONNECT_TIMEOUT)
+        return error is None or isinstance(error, ConnectionRefusedError)
 
     def _cannot_observe(self) -> Unreachable:
         return Unreachable(

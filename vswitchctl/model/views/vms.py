@@ -6,6 +6,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints
 
+from vswitchctl.errors import Conflict
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.topology import Name, NicMac
 from vswitchctl.model.views.common import OnHost, RequestBody, Status, View
 from vswitchctl.model.views.migrations import MigrationView
@@ -165,6 +167,41 @@ class MigrationWay(RequestBody):
             "passed-through devices, secrets or checkpoints."
         ),
     )
+    auto_converge: bool = Field(
+        False,
+        description=(
+            "If true, QEMU slows down a VM that changes its memory faster than the migration copies it. The "
+            "source host needs release 0.9.0. Default: false."
+        ),
+    )
+    time_limit: int | None = Field(
+        None,
+        ge=1,
+        le=2**31 - 1,
+        description=(
+            "The seconds after which the migration of a VM is aborted, unless post-copy has begun. The "
+            "source host needs release 0.9.0. Default: no limit."
+        ),
+    )
+    skip_port_check: bool = Field(
+        False,
+        description=(
+            "If true, start the migration without testing the ports of the destination host. Default: false."
+        ),
+    )
+
+    def new_options(self) -> list[str]:
+        """Return the chosen options that a daemon before release 0.9.0 would silently ignore."""
+        chosen = {"--auto-converge": self.auto_converge, "--time-limit": self.time_limit}
+        return [option for option, value in chosen.items() if value]
+
+    def check_release(self, host: str, version: str) -> None:
+        """Raise Conflict if a host that handles this request would ignore one of its options."""
+        if (options := self.new_options()) and parse_version(version) < (0, 9, 0):
+            raise Conflict(
+                f"host '{host}' runs vswitchctl {version}, which would ignore {' and '.join(options)}",
+                "upgrade that host to release 0.9.0 and restart its daemon, or migrate without the option",
+            )
 
 
 class MigrationRequest(MigrationWay):
@@ -220,6 +257,9 @@ class MigrationProgress(View):
     disk_remaining: int = Field(0, description="The bytes of disk data that have not been copied yet.")
     downtime_ms: int | None = None
     seconds: float = 0.0
+    passes: int = Field(0, description="The number of passes over the VM's memory that have begun.")
+    throttle_percent: int = Field(0, description="The CPU time that auto-converge takes from the VM.")
+    warning: str = Field("", description="The reason why the migration may never finish, and a remedy.")
     error: str = Field("", description="The reason why the migration failed.")
     notes: tuple[str, ...] = Field(
         (),

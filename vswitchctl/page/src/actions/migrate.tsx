@@ -16,6 +16,7 @@ const OPTIONS = {
   copy_disks: "Copy the disks that are not on shared storage.",
   tls: "Encrypt the memory transfer with QEMU's certificates.",
   compressed: "Compress the memory during the transfer.",
+  auto_converge: "Slow the VM down if it changes its memory faster than it can be copied.",
   post_copy: "Use post-copy. If the network fails during the transfer, the VM can be lost.",
 } satisfies Partial<Record<keyof Schemas["MigrationRequest"], string>>;
 
@@ -37,6 +38,10 @@ function TransferOptions() {
           Bandwidth limit in MiB/s
           <input type="number" name="bandwidth" min={1} placeholder="No limit" />
         </label>
+        <label class="field">
+          Time limit for each VM in seconds
+          <input type="number" name="time_limit" min={1} placeholder="No limit" />
+        </label>
       </div>
     </details>
   );
@@ -46,6 +51,7 @@ function readOptions(form: FormData) {
   return {
     ...Object.fromEntries(Object.keys(OPTIONS).map((name) => [name, form.has(name)])),
     bandwidth: Number(form.get("bandwidth")) || undefined,
+    time_limit: Number(form.get("time_limit")) || undefined,
   };
 }
 
@@ -101,6 +107,7 @@ function Progress({ step }: { step: Step }) {
           ["Reason", step.error],
         ]}
       />
+      {step.warning && <Notice tone="warn">{step.warning}</Notice>}
       {step.notes.map((note) => (
         <Notice tone="warn">{note}</Notice>
       ))}

@@ -1,0 +1,103 @@
+"""Test the ports that a migration needs on the destination host.
+
+libvirt waits more than two minutes for a port that drops packets, and cannot be interrupted meanwhile.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from vswitchctl.drivers.libvirt.listening import PORTS
+from vswitchctl.drivers.port_probe import Socket, probe_port
+from vswitchctl.errors import UserError
+from vswitchctl.time_scale import scaled
+
+PROBE_TIMEOUT: Final = scaled(4.0)
+"""Linux sends at least three SYN segments within these seconds."""
+
+QEMU_CONF: Final = Path("/etc/libvirt/qemu.conf")
+
+DEFAULT_RANGE: Final = {"min": 49152, "max": 49215}
+"""libvirt gives an incoming QEMU the lowest free port of this range (virPortAllocatorAcquire)."""
+
+
+def libvirt_socket(uri: str) -> Socket | None:
+    """Return the address to which libvirt connects for a URI. Return None for transports such as SSH."""
+    scheme, host, port = _split(uri)
+    # A URI with a host and without a transport means TLS: https://libvirt.org/uri.html
+    transport = scheme.partition("+")[2] or "tls"
+    default_port = next((number for number, name in PORTS if name == transport), None)
+    return (host, port or default_port) if host and default_port else None
+
+
+def find_libvirt_problem(uri: str) -> UserError | None:
+    """Return an error if the port of the destination's libvirt accepts no connection."""
+    address = libvirt_socket(uri)
+    if address is None or (error := probe_port(address, PROBE_TIMEOUT)) is None:
+        return None
+    host, port = address
+    return UserError(
+        f"cannot connect to libvirt at {host}, port {port}: {error.strerror or error}",
+        f"check that libvirt listens on the destination host, and allow TCP port {port} in its firewall",
+    )
+
+
+def check_memory_ports(transfer: str | None) -> str:
+    """Raise UserError if a firewall blocks the memory transfer. Return a warning or ''.
+
+    Nothing listens on these ports before the migration, so a refused connection counts as an open port.
+    """
+    host, ports = _memory_ports(transfer)
+    # The last port is rarely in use, and shows that the whole range is open.
+    if not host or not (reason := _find_block((host, ports[-1]))):
+        return ""
+    if len(ports) > 1 and not (reason := _find_block((host, ports[0]))):
+        return (
+            f"port {ports[-1]} of {host} is blocked, so parallel migrations and disk copies may hang; "
+            f"{firewall_remedy(transfer)}"
+        )
+    raise UserError(
+        f"cannot reach port {ports[0]} of {host}, to which QEMU would send the VM's memory: {reason}",
+        f"{firewall_remedy(transfer)}, or use --tunnelled. If libvirt on that host has another range of "
+        "migration ports, add --skip-port-check",
+    )
+
+
+def firewall_remedy(transfer: str | None) -> str:
+    _, ports = _memory_ports(transfer)
+    names = f"ports {ports[0]} to {ports[-1]}" if len(ports) > 1 else f"port {ports[0]}"
+    return f"allow TCP {names} in the firewall of the destination host"
+
+
+def _find_block(address: Socket) -> str:
+    error = probe_port(address, PROBE_TIMEOUT)
+    return "" if error is None or isinstance(error, ConnectionRefusedError) else str(error.strerror or error)
+
+
+def _memory_ports(transfer: str | None) -> tuple[str, range]:
+    """Return the host of a transfer URI, or '' if it has no TCP host, and the ports that QEMU may use."""
+    # libvirt also accepts the form tcp:HOST:PORT (qemuMigrationAnyParseURI).
+    scheme, host, port = _split(re.sub(r"^tcp:(?!//)", "tcp://", transfer or ""))
+    return host if scheme == "tcp" else "", range(port, port + 1) if port else _configured_range()
+
+
+def _configured_range() -> range:
+    """Return this host's range of migration ports, because libvirt does not reveal that of another host."""
+    try:
+        text = QEMU_CONF.read_text(errors="replace")
+    except OSError:
+        text = ""
+    settings = re.findall(r"^\s*migration_port_(min|max)\s*=\s*(\d+)", text, re.MULTILINE)
+    limits = DEFAULT_RANGE | {name: int(value) for name, value in settings}
+    return range(limits["min"], max(limits.values()) + 1)
+
+
+def _split(uri: str) -> tuple[str, str, int | None]:
+    try:
+        parts = urlsplit(uri)
+        return parts.scheme, parts.hostname or "", parts.port
+    except ValueError as error:
+        raise UserError(f"'{uri}' is not a valid URI: {error}", "correct the URI") from error
