@@ -137,15 +137,12 @@ def test_a_guest_is_told_of_that_sends_more_than_its_network_carries(
     until(lambda: stack.entity("t", A1) == ("in-sync", ""), "its packets fit")
 
 
-def test_checksums_that_the_userspace_datapath_sends_out_wrong_are_warned_of(
-    host: Hypervisor, stack: HypervisorStack
-) -> None:
-    """The warning is right: TCP from a guest of a shared Linux bridge is lost then, while ping works."""
-    host.run("ip", "link", "add", "lan0", "type", "bridge")
-    host.define(DOMAIN, Nic(A, "10.1.0.1/24", kind="bridge", source="lan0", offload=True))
-    host.boot(DOMAIN).close()
-    stack.apply_text(TOPOLOGY)
-    assert "checksums" in stack.cli("plan", str(host.directory / "topology.yaml"))
-    until(host.pings, "the namespace reaches the guest")
-    probe = "import socket; socket.create_connection(('10.1.0.1', 80), 3).close()"
-    assert not host.succeeds("ip", "netns", "exec", "ns1", "python3", "-c", probe)
+def test_a_move_that_would_break_tcp_is_refused(host: Hypervisor, stack: HypervisorStack) -> None:
+    """A TAP device that libvirt has added to Open vSwitch cannot take the checksum detour."""
+    stack.vsctl("add-br", "theirs", "--", "set", "Bridge", "theirs", "datapath_type=netdev")
+    host.define(DOMAIN, Nic(A, kind="bridge", source="theirs", openvswitch=True, offload=True))
+    host.virsh("start", "--paused", DOMAIN)
+    until(lambda: "theirs" in stack.cli("vm", "list"), "the daemon knows the VM")
+    refusal = " ".join(stack.apply_text(TOPOLOGY, code=1).split())
+    assert "wrong checksums" in refusal and "csum='off'" in refusal
+    assert stack.port_bridge(host.tap(DOMAIN, A)) == "theirs"

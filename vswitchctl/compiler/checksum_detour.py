@@ -3,10 +3,9 @@
 A VM with a virtio NIC leaves checksums and TCP segmentation to the host. If Open vSwitch read directly from
 the VM's TAP device, it would get unfinished packets.
 
-The packets therefore take a detour: TAP device -> dedicated Linux bridge -> veth pair -> Open vSwitch.
-Transmit offload is off on the sending veth device, which forces the kernel to finish each packet.
-
-MAC learning is off on the Linux bridge, because a migrating VM's MAC address appears on both ports.
+The packets therefore take a detour: TAP device -> veth pair -> Open vSwitch. Transmit offload is off on the
+sending veth device, which forces the kernel to finish each packet. That device and the TAP device have the
+same owner, so `drivers/netlink/needed_filters.py` gives each of them a tc filter that redirects to the other.
 """
 
 from __future__ import annotations
@@ -14,44 +13,48 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from vswitchctl.model.state.domains import Vif
-from vswitchctl.model.state.resources import ROOT, LinuxBridgeSpec, Owner, VethEnd, VethSpec
+from vswitchctl.model.state.resources import ROOT, Owner, VethEnd, VethSpec
 from vswitchctl.model.topology import device_name
+
+OFFLOAD_REMEDY = (
+    "add <driver><host csum='off' gso='off' tso4='off' tso6='off' ecn='off' ufo='off'/></driver> to the "
+    "interface in the VM's XML, and then shut the VM down and start it again"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Detour:
-    """The Linux bridge and the veth pair between a VM's TAP device and Open vSwitch.
-
-    `port` names the veth device that is attached to Open vSwitch.
-    """
+    """The veth pair between a VM's TAP device and Open vSwitch. `port` is the device in Open vSwitch."""
 
     port: str
-    bridge: str
-    bridge_spec: LinuxBridgeSpec
     pair: VethSpec
 
 
 def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -> Detour:
-    """Return the Linux bridge and the veth pair that connect a VM's TAP device to Open vSwitch.
+    """Return the veth pair that connects a VM's TAP device to Open vSwitch.
 
     `end` is the name of the VM's interface. `owner` is the topology link to which the devices belong.
     """
-    port, inner, linux_bridge = (
-        device_name(topology, end, f"{bridge} {part}") for part in ("port", "inner", "between")
-    )
-    ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, master=linux_bridge, tx_checksum=False)
+    port, inner = (device_name(topology, end, f"{bridge} {part}") for part in ("port", "inner"))
+    ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, tx_checksum=False)
     first, second = sorted(ends, key=lambda veth_end: veth_end.name)
-    return Detour(
-        port, linux_bridge, LinuxBridgeSpec(owner, mtu, learning=False), VethSpec(owner, first, second)
-    )
+    return Detour(port, VethSpec(owner, first, second))
 
 
 def needs_detour(vif: Vif) -> bool:
-    """Check whether a VM's packets must pass through a veth pair to get valid checksums.
+    """Check whether a VM's packets must pass through a veth pair on their way to the userspace datapath.
 
-    Only the userspace datapath needs this detour.
-
-    Return False if libvirt attached the VM to a shared Linux bridge. libvirtd would undo the detour by moving
-    the TAP device back to that bridge, where the device's traffic is blocked.
+    A TAP device that libvirt has added to Open vSwitch stays a port itself, because that port records the
+    bridge to which the device must return.
     """
-    return vif.host_checksum and vif.alone and not vif.ovs_bridge
+    return vif.host_checksum and not vif.ovs_bridge
+
+
+def describe_wrong_checksums(vif: Vif, bridge: str) -> str:
+    """Return the reason why TCP and UDP fail for a NIC on a bridge of the userspace datapath, or ''."""
+    if not vif.host_checksum or needs_detour(vif):
+        return ""
+    return (
+        f"the VM leaves its TCP and UDP checksums to the host, but bridge '{bridge}' uses the userspace "
+        "datapath, which sends such packets with wrong checksums"
+    )

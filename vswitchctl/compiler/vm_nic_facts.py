@@ -140,7 +140,7 @@ def moved_taps(
     for device, tap in netlink.owned.taps.items():
         if device in ovs.foreign_ports:
             moved.add((device, ovs.foreign_ports[device]))
-        elif tap.master not in ("", tap.former.partition(" ")[0]) and not _is_detoured(netlink, device):
+        elif _current_bridge(netlink, device) not in ("", tap.former.partition(" ")[0]):
             moved.add((device, tap.master))
     own_bridges = {network.bridge for network in domains.networks if is_ours(network.uuid)}
     for domain in domains.domains if own_bridges else ():
@@ -151,14 +151,15 @@ def moved_taps(
     return frozenset(moved)
 
 
-def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
-    """Check whether a TAP device reaches Open vSwitch through its own Linux bridge and veth pair.
+def _current_bridge(netlink: ObservedNetlink, device: str) -> str:
+    """Return the Linux bridge that a TAP device is in, or ''.
 
-    This detour makes the kernel fill in the TCP and UDP checksums of the VM's packets.
+    Up to release 0.8.0, a checksum detour had a Linux bridge with the same owner as the TAP device. Such a
+    bridge does not count, because the NIC has neither come from there nor may it return there.
     """
-    marked = netlink.owned.taps.get(device)
-    bridge = netlink.owned.linux_bridges.get(marked.master) if marked is not None else None
-    return marked is not None and bridge is not None and bridge.owner == marked.owner
+    marked, name = netlink.owned.taps.get(device), netlink.taps[device]
+    bridge = netlink.owned.linux_bridges.get(name)
+    return "" if marked is not None and bridge is not None and bridge.owner == marked.owner else name
 
 
 class _NicLocator:
@@ -218,11 +219,7 @@ class _NicLocator:
             filter=interface.filter,
             outbound=interface.outbound,
             isolated=self._is_isolated(domain, interface),
-            alone=self._is_alone(domain, interface),
         )
-
-    def _is_alone(self, domain: Domain, interface: DomainInterface) -> bool:
-        return interface.type == "ethernet" or self._is_in_own_network(domain, interface)
 
     def _is_isolated(self, domain: Domain, interface: DomainInterface) -> bool:
         """Check whether the user has enabled port isolation in the libvirt XML of a NIC.
@@ -252,7 +249,6 @@ class _NicLocator:
             filter=interface.filter,
             outbound=interface.outbound,
             isolated=self._is_isolated(domain, interface),
-            alone=self._is_alone(domain, interface),
             ours=marks is not None or domain.migration == "in" or self._is_taken(device),
             network=interface.source if interface.type == "network" else "",
             unplugged=marks is None and domain.migration != "in" and self._is_taken(device),
@@ -276,18 +272,20 @@ class _NicLocator:
         The result stays true if the device's Open vSwitch port is deleted.
         """
         marked = self._netlink.owned.taps.get(device)
-        return marked is not None and (not marked.master or self._detoured(device))
+        return marked is not None and not self._master(device)
 
     def _detoured(self, device: str) -> bool:
-        return _is_detoured(self._netlink, device)
+        """Check whether a TAP device reaches Open vSwitch through the veth pair of a checksum detour."""
+        owned = self._netlink.owned
+        return device in owned.taps and owned.taps[device].owner.text in owned.veths
 
     def _detour_mtu(self, device: str) -> int:
         """Return the MTU of a TAP device's detour, which must not shrink while libvirt is silent, or 0."""
         owned = self._netlink.owned
-        return owned.linux_bridges[owned.taps[device].master].mtu if self._detoured(device) else 0
+        return owned.veths[owned.taps[device].owner.text].a.mtu if self._detoured(device) else 0
 
     def _master(self, device: str) -> str:
-        return "" if self._detoured(device) else self._netlink.taps[device]
+        return _current_bridge(self._netlink, device)
 
     def _former_bridge(self, device: str, port: str | None = None) -> str:
         """Return the Linux bridge that a TAP device was in before vswitchctl moved the device.
@@ -327,7 +325,6 @@ class _NicLocator:
                     reason=reason,
                     host_checksum=self._detoured(device),
                     mtu=self._detour_mtu(device),
-                    alone=self._detoured(device),
                     ours=True,
                 )
                 vifs[VifKey(marks.domain, marks.attached_mac)] = vif

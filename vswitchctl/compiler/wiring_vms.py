@@ -5,7 +5,12 @@ from __future__ import annotations
 from copy import copy
 from dataclasses import replace
 
-from vswitchctl.compiler.checksum_detour import build_detour, needs_detour
+from vswitchctl.compiler.checksum_detour import (
+    OFFLOAD_REMEDY,
+    build_detour,
+    describe_wrong_checksums,
+    needs_detour,
+)
 from vswitchctl.compiler.libvirt_protection import (
     NEXT_START_WARNING,
     describe_losses,
@@ -13,11 +18,11 @@ from vswitchctl.compiler.libvirt_protection import (
     lost_protection,
 )
 from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy, names_other_network
-from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder
+from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder, datapath_type
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey, Remark, TapSpec, VifMarks
-from vswitchctl.model.topology import Link, LinuxBridge, Vm, split_end
+from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Vm, split_end
 from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu_network
 
 
@@ -41,8 +46,6 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
     if builder.detours:
         builder.netlink = replace(
             builder.netlink,
-            linux_bridges=fixed.netlink.linux_bridges
-            | {devices.bridge: devices.bridge_spec for devices in builder.detours},
             veths=fixed.netlink.veths
             | {devices.pair.owner.text: devices.pair for devices in builder.detours},
         )
@@ -100,16 +103,25 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             vif = replace(vif, status="pending", reason=refusal)
         elif vif.device and not in_linux:
             marks = VifMarks(vif.interface_id, mac, vif.vm, node.domain, vif.ovs_bridge)
-            port, master = vif.device, ""
+            port = vif.device
             if needs_detour(vif) and not builder.tx_checksum:
                 mtu = max(vif.mtu, builder.link_mtu(end, bridge))
                 builder.detours.append(build_detour(builder.topology.name, end, bridge, owner, mtu))
-                port, master = builder.detours[-1].port, builder.detours[-1].bridge
-            builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, master), master)
+                port = builder.detours[-1].port
+            builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             builder.add_port(bridge, end, port, OvsPortSpec(owner, vif=marks))
+            vif = _with_checksum_warning(builder, vif, bridge)
         elif vif.device:
             vif = _tap_in_linux_bridge(builder, vif, bridge, owner)
         _record_nic_status(builder, end, owner, vif, lost)
+
+
+def _with_checksum_warning(builder: WiringBuilder, vif: Vif, bridge: str) -> Vif:
+    """Return the state of a plugged NIC, with a warning as its reason if its checksums will be wrong."""
+    node, problem = builder.topology.nodes[bridge], describe_wrong_checksums(vif, bridge)
+    if not problem or not isinstance(node, Bridge) or datapath_type(node, builder.facts) != "netdev":
+        return vif
+    return replace(vif, reason=vif.reason or f"{problem}; {OFFLOAD_REMEDY}")
 
 
 def _find_refusal(builder: WiringBuilder, end: str, vif: Vif, bridge: str) -> str:
@@ -172,7 +184,7 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: 
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost)))
     mtu_warning = "; ".join(describe_mtu_problem(vif.mtu, network, builder.mtus[network]) or ())
-    reason = join_sentences((mtu_warning, f"{lost} ({NEXT_START_WARNING})" if lost else ""))
+    reason = join_sentences((vif.reason, mtu_warning, f"{lost} ({NEXT_START_WARNING})" if lost else ""))
     return Remark("in-sync", reason) if reason else None
 
 

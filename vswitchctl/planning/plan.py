@@ -42,6 +42,7 @@ from vswitchctl.planning.refuse import (
     refuse_conflicts,
     refuse_duplicate_nics,
     refuse_ingress_qdisc_loss,
+    refuse_wrong_checksums,
     topology_warnings,
     validation_warnings,
 )
@@ -339,6 +340,7 @@ class Planner:
         refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
         local_topology = self._local_part(candidate.topology, candidate)
         refuse_bypassed(local_topology, facts.vms)
+        refuse_wrong_checksums(local_topology, facts)
         refuse_duplicate_nics(local_topology, intent, facts.vms)
         uplinks, underlay = (
             list_kernel_uplinks(local_topology, facts),

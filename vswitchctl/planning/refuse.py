@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from vswitchctl.compiler.checksum_detour import needs_detour
+from vswitchctl.compiler.checksum_detour import OFFLOAD_REMEDY, describe_wrong_checksums
 from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
-from vswitchctl.model.state.domains import VifKey, VmFacts
+from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
@@ -205,27 +205,27 @@ def topology_warnings(
     may_exceed = largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values())
     mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu) if may_exceed else ()
     warnings += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in mtu_problems]
-    return (*warnings, *_checksum_warnings(here, facts))
+    warnings += [f"{problem}; {OFFLOAD_REMEDY}" for problem, _ in _find_wrong_checksums(here, facts)]
+    return tuple(warnings)
 
 
-def _checksum_warnings(topology: Topology, facts: Facts) -> Iterator[str]:
-    """Yield a warning for each VM that uses checksum offload on a bridge with the userspace datapath.
+def refuse_wrong_checksums(topology: Topology, facts: Facts) -> None:
+    """Raise Conflict if a running VM would lose TCP because it moves to the userspace datapath."""
+    problems = [problem for problem, vif in _find_wrong_checksums(topology, facts) if not vif.ours]
+    if problems:
+        remedy = f"use the kernel datapath, or {OFFLOAD_REMEDY}"
+        raise Conflict(join_first(problems, "; "), remedy)
 
-    That datapath forwards packets with incomplete checksums. The offload can be disabled only in the VM's
-    configuration.
-    """
-    uses_offload = any(vif.host_checksum for vif in facts.vms.vifs.values())
-    for link in topology.links if uses_offload else ():
+
+def _find_wrong_checksums(topology: Topology, facts: Facts) -> Iterator[tuple[str, Vif]]:
+    """Yield a description and the state of each NIC whose packets would have wrong checksums."""
+    may_be_wrong = any(vif.host_checksum and vif.ovs_bridge for vif in facts.vms.vifs.values())
+    for link in topology.links if may_be_wrong else ():
         for end, peer in link.ways:
             name, mac = split_end(end)
             vm, bridge = topology.nodes[name], topology.nodes.get(peer)
             if not isinstance(vm, Vm) or not isinstance(bridge, Bridge):
                 continue
             vif = facts.vms.vif(VifKey(vm.domain, mac))
-            if vif.host_checksum and not needs_detour(vif) and datapath_type(bridge, facts) == "netdev":
-                yield (
-                    f"interfaces/{end}: the VM may offload TCP and UDP checksums to the host, but "
-                    f"bridge '{peer}' uses the userspace datapath, which sends such packets with wrong "
-                    "checksums; add <driver><host csum='off' gso='off' tso4='off' tso6='off' ecn='off' "
-                    "ufo='off'/></driver> to the interface in the VM's XML"
-                )
+            if datapath_type(bridge, facts) == "netdev" and (problem := describe_wrong_checksums(vif, peer)):
+                yield f"interfaces/{end}: {problem}", vif

@@ -22,9 +22,16 @@ from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.state.domains import ObservedDomains, Vif, VmFacts
-from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, TapSpec
+from vswitchctl.model.state.resources import (
+    Facts,
+    LinuxBridgeSpec,
+    NetlinkState,
+    ObservedNetlink,
+    Owner,
+    TapSpec,
+)
 
-JOINED = Vif("vnet0", "u-1", "i-1", linux_bridge="vsweb-1 isolated", host_checksum=True, mtu=1500, alone=True)
+JOINED = Vif("vnet0", "u-1", "i-1", linux_bridge="vsweb-1 isolated", host_checksum=True, mtu=1500)
 
 
 def wired(vif: Vif, *, system: bool = False) -> Wiring:
@@ -37,14 +44,13 @@ def as_made(wiring: Wiring) -> ObservedNetlink:
     return ObservedNetlink(made, {}, {}, {}, taps={name: tap.master for name, tap in made.taps.items()})
 
 
-def test_the_port_is_a_pair_without_transmit_offload_that_shares_a_bridge_with_the_tap() -> None:
+def test_the_port_is_a_pair_whose_other_end_has_no_transmit_offload() -> None:
     wiring = wired(JOINED)
-    ((bridge, spec),) = wiring.netlink.linux_bridges.items()
-    assert not spec.learning
-    assert wiring.netlink.taps == {"vnet0": TapSpec(LINK, "vsweb-1 isolated", bridge)}
+    assert wiring.netlink.linux_bridges == {}
+    assert wiring.netlink.taps == {"vnet0": TapSpec(LINK, "vsweb-1 isolated")}
     (pair,) = wiring.netlink.veths.values()
-    inner, port = sorted((pair.a, pair.b), key=lambda end: end.master is None)
-    assert (inner.master, inner.tx_checksum, port.master) == (bridge, False, None)
+    inner, port = sorted((pair.a, pair.b), key=lambda end: end.tx_checksum)
+    assert (pair.owner, inner.tx_checksum, port.tx_checksum) == (LINK, False, True)
     ((key, found),) = wiring.ovs.ports.items()
     assert (key.name, found.owner) == (port.name, LINK)
     assert found.vif is not None and found.vif.attached_mac == MAC
@@ -52,10 +58,10 @@ def test_the_port_is_a_pair_without_transmit_offload_that_shares_a_bridge_with_t
 
 @pytest.mark.parametrize(
     ("changes", "system"),
-    [({}, True), ({"host_checksum": False}, False), ({"alone": False}, False), ({"ovs_bridge": "x"}, False)],
+    [({}, True), ({"host_checksum": False}, False), ({"ovs_bridge": "x"}, False)],
 )
 def test_others_are_ports_themselves(changes: dict[str, object], system: bool) -> None:
-    """On the kernel's datapath, with whole checksums, or where libvirtd would let other machines hear it."""
+    """On the kernel's datapath, with whole checksums, or if libvirt has made the device a port."""
     vif = Vif(**{name: getattr(JOINED, name) for name in JOINED.__slots__} | changes)
     wiring = wired(vif, system=system)
     assert wiring.netlink == NetlinkState(taps={"vnet0": TapSpec(LINK, "vsweb-1 isolated")})
@@ -80,3 +86,24 @@ def test_it_is_the_same_when_libvirt_says_so_again() -> None:
     again = where(ObservedDomains((domain(ethernet),)), as_made(made), ovs(dict(made.ovs.ports)))
     assert again.ours
     assert wired(again).netlink == made.netlink
+
+
+def test_the_linux_bridge_of_an_older_detour_is_not_taken_for_the_bridge_of_libvirt() -> None:
+    made = wired(JOINED)
+    older = replace(
+        made.netlink,
+        linux_bridges={"between": LinuxBridgeSpec(LINK, 1500)},
+        taps={"vnet0": TapSpec(LINK, "virbr0", "between")},
+    )
+    there = ObservedNetlink(older, {}, {}, {}, taps={"vnet0": "between"})
+    running = domain(nic(type="bridge", bridge="virbr0", host_checksum=True))
+    upgraded = wired(where(ObservedDomains((running,)), there, ovs(dict(made.ovs.ports))))
+    assert upgraded.netlink.taps == {"vnet0": TapSpec(LINK, "virbr0")}
+    assert (upgraded.netlink.veths, upgraded.netlink.linux_bridges) == (made.netlink.veths, {})
+
+
+def test_a_nic_without_a_detour_has_a_warning_on_the_userspace_datapath() -> None:
+    in_ovs = replace(JOINED, ovs_bridge="br-int")
+    interface = Owner(LINK.topology, next(f"interfaces/{end}" for end in TOPOLOGY.endpoints()))
+    assert "wrong checksums" in wired(in_ovs).remarks[interface].reason
+    assert interface not in wired(in_ovs, system=True).remarks

@@ -25,7 +25,7 @@ from vswitchctl.settings import Settings
 
 MODULES = {
     "veth": "CONFIG_VETH", "bridge": "CONFIG_BRIDGE", "tun": "CONFIG_TUN",
-    "nf_conntrack": "CONFIG_NF_CONNTRACK", "openvswitch": "CONFIG_OPENVSWITCH",
+    "nf_conntrack": "CONFIG_NF_CONNTRACK", "openvswitch": "CONFIG_OPENVSWITCH", "act_mirred": "CONFIG_NET_ACT_MIRRED",
 }  # fmt: skip
 """`MODULES` maps each checked kernel module to the option that builds the module into the kernel."""
 

@@ -43,21 +43,23 @@ def _node_kinds(intent: Intent) -> set[str]:
 
 
 def _has_linux_bridges(facts: HostFacts) -> bool:
-    """Check whether the topologies need Linux bridges.
+    return "linux-bridge" in _node_kinds(facts.intent)
 
-    VMs on the userspace datapath need them implicitly (see `checksum_detour.py`).
-    """
-    kinds = _node_kinds(facts.intent)
+
+def _has_checksum_detours(facts: HostFacts) -> bool:
+    """Check whether VMs use the userspace datapath. See `checksum_detour.py`."""
     userspace = any(
         bridge.owner is not None and bridge.datapath == "netdev" for bridge in facts.switch.bridges
     )
-    return "linux-bridge" in kinds or ("vm" in kinds and userspace)
+    return userspace and "vm" in _node_kinds(facts.intent)
 
 
 def _required_modules(facts: HostFacts) -> set[str]:
     needed = {"veth", "tun"}  # ovs-vswitchd needs the tun module to create userspace bridges.
     if _has_linux_bridges(facts):
         needed.add("bridge")
+    if _has_checksum_detours(facts):
+        needed.add("act_mirred")
     if any(bridge.owner is not None and bridge.datapath == "system" for bridge in facts.switch.bridges):
         needed |= {"openvswitch", "nf_conntrack"}
     return needed

@@ -10,9 +10,17 @@ from typing import Final
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
-from vswitchctl.drivers.netlink.ingress_filter import PROGRAMS, IngressFilters, read_filters
+from vswitchctl.drivers.netlink.ingress_filter import IngressFilters, read_filters
 from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
-from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
+from vswitchctl.model.state.host_protection import (
+    DeviceProtection,
+    ForeignDevices,
+    HostFilter,
+    IngressFilter,
+    Redirect,
+    Repair,
+    hides_all,
+)
 
 NO_FILTER: Final = (
     "device '{}' lacks the tc filter of vswitchctl. Without this filter, packets from endpoints can reach "
@@ -21,6 +29,10 @@ NO_FILTER: Final = (
 PRECEDED: Final = (
     "on device '{}', a tc ingress filter of another program runs before vswitchctl's filter. As a result, "
     "packets from endpoints might reach the host's IP stack"
+)
+NO_REDIRECT: Final = (
+    "device '{}' lacks the tc filter that redirects the packets of a VM to or from the userspace datapath. "
+    "The filter needs the kernel module act_mirred"
 )
 BLOCKED: Final = "a tc ingress filter of vswitchctl drops the traffic of device '{}'"
 
@@ -52,28 +64,42 @@ class HostFilters:
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
         """Add tc ingress filters to devices that are about to come up or leave a bridge.
 
-        `filters` maps each ifindex to the desired filter. An existing filter that drops all frames is not
+        `filters` maps each ifindex to the desired filter. An existing filter that hides all frames is not
         replaced.
 
         If the kernel rejects a filter, the error is reported later, by `repair`. Other failures raise
         ApplyError.
         """
+        present = {index: self._filters(index).ours for index in filters}
         self._set(
             {
                 index: kind
                 for index, kind in filters.items()
-                if self._filters(index).ours not in (kind, HostFilter.ALL)
+                if present[index] != kind and not hides_all(present[index])
             }
         )
+
+    def end_redirects(self, indexes: Iterable[int]) -> None:
+        """Drop the frames that these devices exchange with other devices by redirects, in both directions."""
+        for index in indexes:
+            if isinstance(redirect := self._filters(index).ours, Redirect):
+                ends = filter(None, (index, redirect.ifindex))  # A deleted target has the ifindex 0.
+                self._set(dict.fromkeys(ends, HostFilter.ALL))
 
     def add_missing_qdiscs(self, root: Contents) -> None:
         """Add a clsact qdisc to each of vswitchctl's devices that lacks its tc filter.
 
         The next `repair` adds the filters, and reports any qdisc that the kernel has refused. Raises
         ApplyError if the kernel does not reply.
+
+        Redirects are added at once, because they must take over before the first reconcile pass deletes the
+        Linux bridges of the checksum detours that release 0.8.0 has built.
         """
         for link, _, kind in self._needs(root, ForeignDevices(), self._filters):
-            if kind is not None and self._filters(link.index).ours is None:
+            ours = self._filters(link.index).ours
+            if isinstance(kind, Redirect) and ours != kind:
+                self._set({link.index: kind})
+            elif kind is not None and ours is None:
                 self._run({link.index: ingress_filter.add_qdisc(link.index)})
 
     def drop_ingress_qdisc(self, index: int) -> None:
@@ -160,7 +186,7 @@ class HostFilters:
                 added.append(DeviceProtection(need.owner, need.link.name))
         return Repair(tuple(added), tuple(failed))
 
-    def _set(self, filters: Mapping[int, HostFilter]) -> dict[int, OSError]:
+    def _set(self, filters: Mapping[int, IngressFilter]) -> dict[int, OSError]:
         """Add or replace tc filters, and return the errors by ifindex.
 
         A new qdisc accepts a filter only after an RCU grace period (mini_qdisc_pair_swap in
@@ -168,9 +194,7 @@ class HostFilters:
         for each device.
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
-        errors = self._run(
-            {index: ingress_filter.set_filter(index, PROGRAMS[kind]) for index, kind in filters.items()}
-        )
+        errors = self._run({index: ingress_filter.set_kind(index, kind) for index, kind in filters.items()})
         causes = {index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST}
         return {index: causes.get(index, error) for index, error in errors.items()}
 
@@ -203,8 +227,10 @@ def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> tuple[str,
     tenant traffic can reach the host's IP stack.
     """
     name = need.link.name
-    if filters.ours is need.kind:
+    if filters.ours == need.kind:
         return (PRECEDED.format(name), True) if filters.preceded else ("", False)
-    if need.kind is None or filters.ours is HostFilter.ALL:
+    if isinstance(need.kind, Redirect):
+        return NO_REDIRECT.format(name), not hides_all(filters.ours)
+    if need.kind is None or hides_all(filters.ours):
         return BLOCKED.format(name), False
     return NO_FILTER.format(name), True

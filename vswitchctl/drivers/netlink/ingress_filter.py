@@ -1,8 +1,9 @@
 """Encode and decode the tc ingress filters that keep unwanted frames away from an IP stack.
 
-Each filter is a classic BPF program in direct-action mode (tc-bpf(8)). A received frame goes first to packet
-sockets, then through the filter, and then to a bridge or the IP stack (__netif_receive_skb_core in
-net/core/dev.c). The filters work without the daemon, and survive `nft flush ruleset`.
+Each filter is a classic BPF program (tc-bpf(8)). It either returns its verdict in direct-action mode, or
+passes every frame to a redirect action (tc-mirred(8)). A received frame goes first to packet sockets, then
+through the filter, and then to a bridge or the IP stack (__netif_receive_skb_core in net/core/dev.c). The
+filters work without the daemon, and survive `nft flush ruleset`.
 
 The filters use a `clsact` qdisc, because Open vSwitch deletes the `ingress` qdisc of a new port
 (netdev_linux_set_policing in lib/netdev-linux.c).
@@ -25,7 +26,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
-from vswitchctl.model.state.host_protection import HostFilter
+from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, Redirect
 
 PRIORITY, HANDLE = 1, 0x76
 """The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle."""
@@ -37,9 +38,14 @@ The handle of the ingress hook also works with an `ingress` qdisc.
 """
 
 TCA_KIND, TCA_OPTIONS, TCA_CHAIN = 1, 2, 11
-TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 4, 5, 8, 1
-TC_ACT_OK, TC_ACT_SHOT, TC_ACT_UNSPEC = 0, 2, 0xFFFFFFFF
+TCA_BPF_ACT, TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 1, 4, 5, 8, 1
+TCA_ACT_KIND, TCA_ACT_OPTIONS, FIRST_ACTION = 1, 2, 1
+TC_ACT_OK, TC_ACT_SHOT, TC_ACT_STOLEN, TC_ACT_UNSPEC = 0, 2, 4, 0xFFFFFFFF
 """The tc attribute types and action codes from linux/rtnetlink.h and linux/pkt_cls.h."""
+
+TCA_MIRRED_PARMS, TCA_EGRESS_REDIR = 2, 1
+MIRRED: Final = struct.Struct("=8xi8xiI")
+"""The verdict, the kind of action and the ifindex in `struct tc_mirred` of linux/tc_act/tc_mirred.h."""
 
 ETH_P_ALL: Final = 3
 
@@ -62,6 +68,7 @@ PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     ),
 }
 
+_MATCH_ALL: Final = bpf.assemble([Instruction(bpf.RETURN, 0xFFFFFFFF)])
 _KINDS: Final = {program: kind for kind, program in PROGRAMS.items()}
 _DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
 _PRIORITY_AND_PROTOCOL: Final = PRIORITY << 16 | socket.htons(ETH_P_ALL)
@@ -79,7 +86,7 @@ class IngressFilters(NamedTuple):
     - `others` is true if another program has any filter on the device.
     """
 
-    ours: HostFilter | None = None
+    ours: IngressFilter | None = None
     preceded: bool = False
     others: bool = False
 
@@ -96,11 +103,23 @@ def delete_qdisc(index: int, kind: str) -> bytes:
 
 def set_filter(index: int, program: bytes) -> bytes:
     """Return the request that adds vswitchctl's tc filter or atomically replaces its BPF program."""
-    options = (
-        attribute(TCA_BPF_OPS_LEN, struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES))
-        + attribute(TCA_BPF_OPS, program)
-        + attribute(TCA_BPF_FLAGS, _DIRECT_ACTION)
-    )
+    return _set_program(index, program, attribute(TCA_BPF_FLAGS, _DIRECT_ACTION))
+
+
+def set_kind(index: int, kind: IngressFilter) -> bytes:
+    """Return the request that adds one of the filters that protect the host, or atomically replaces it."""
+    if not isinstance(kind, Redirect):
+        return set_filter(index, PROGRAMS[kind])
+    # The verdict also holds after the target has been deleted, so the frames never reach the host.
+    parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, TCA_EGRESS_REDIR, kind.ifindex))
+    action = attribute(TCA_ACT_KIND, b"mirred\0") + attribute(TCA_ACT_OPTIONS | NLA_F_NESTED, parameters)
+    actions = attribute(FIRST_ACTION | NLA_F_NESTED, action)
+    return _set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
+
+
+def _set_program(index: int, program: bytes, mode: bytes) -> bytes:
+    length = struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES)
+    options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + mode
     body = _filter(index) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
     return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
 
@@ -115,7 +134,7 @@ def read_filters(channel: Channel, index: int) -> IngressFilters:
     # The kernel lists tc filters in the order in which they run.
     # Skip dump entries with the handle 0, because they are headers and not filters.
     filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
-    kinds = [_KINDS.get(_our_program(body)) for body in filters]
+    kinds = [_KINDS.get(_our_program(body)) or _our_redirect(body) for body in filters]
     ours = next(filter(None, kinds), None)
     return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
 
@@ -152,16 +171,30 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
     return channel.dump_by(header + QDISC.pack(0, index, 0, hook, 0))
 
 
-def _our_program(body: bytes) -> bytes:
-    """Extract the BPF program from the netlink message that describes a tc filter.
-
-    Return empty bytes if vswitchctl did not install the filter, or if the filter's settings were altered.
-    """
+def _our_options(body: bytes) -> Mapping[int, bytes]:
+    """Return the options in the netlink message of a tc filter, unless the filter is another program's."""
     _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
     fields = attributes(body, QDISC.size)
     in_first_chain = not any(fields.get(TCA_CHAIN, b""))
     if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
-        return b""
-    options = attributes(fields.get(TCA_OPTIONS, b""), 0)
-    is_direct = fields.get(TCA_KIND) == b"bpf\0" and options.get(TCA_BPF_FLAGS) == _DIRECT_ACTION
-    return options.get(TCA_BPF_OPS, b"") if is_direct else b""
+        return {}
+    return attributes(fields.get(TCA_OPTIONS, b""), 0) if fields.get(TCA_KIND) == b"bpf\0" else {}
+
+
+def _our_program(body: bytes) -> bytes:
+    """Return the BPF program of vswitchctl's direct-action filter, or empty bytes for any other filter."""
+    options = _our_options(body)
+    return options.get(TCA_BPF_OPS, b"") if options.get(TCA_BPF_FLAGS) == _DIRECT_ACTION else b""
+
+
+def _our_redirect(body: bytes) -> Redirect | None:
+    """Return the target of vswitchctl's redirecting filter, or None for any other filter."""
+    options = _our_options(body)
+    if options.get(TCA_BPF_OPS) != _MATCH_ALL or TCA_BPF_FLAGS in options:
+        return None
+    action = attributes(attributes(options.get(TCA_BPF_ACT, b""), 0).get(FIRST_ACTION, b""), 0)
+    if action.get(TCA_ACT_KIND) != b"mirred\0":
+        return None
+    parameters = attributes(action[TCA_ACT_OPTIONS], 0)[TCA_MIRRED_PARMS]
+    verdict, mode, ifindex = MIRRED.unpack_from(parameters)
+    return Redirect(ifindex) if (verdict, mode) == (TC_ACT_STOLEN, TCA_EGRESS_REDIR) else None

@@ -13,7 +13,7 @@ from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.parse import TAP, Link
-from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
+from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter, IngressFilter, Redirect
 from vswitchctl.model.state.resources import Owner
 
 KERNEL_DATAPATH: Final = "openvswitch"
@@ -28,7 +28,7 @@ class NeededFilter(NamedTuple):
 
     link: Link
     owner: Owner | None
-    kind: HostFilter | None
+    kind: IngressFilter | None
 
 
 def needed_filters(
@@ -38,6 +38,7 @@ def needed_filters(
 
     `has_filter(ifindex)` must return whether vswitchctl has already installed a filter on a device.
     """
+    detours = dict(_detours(root))
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
         if link.name in foreign.uplinks and link.marked is None:
@@ -47,6 +48,8 @@ def needed_filters(
                 if is_idle
                 else NeededFilter(link, None, None)
             )
+        elif link.index in detours:
+            yield NeededFilter(link, link.marked, detours[link.index])
         elif link.kind == TAP:
             yield _tap_need(root, link, foreign, has_filter)
         elif link.kind == "bridge":
@@ -57,6 +60,15 @@ def needed_filters(
                 yield NeededFilter(link, owner, _veth_filter(root, link))
         elif has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
             yield NeededFilter(link, None, None)
+
+
+def _detours(root: Contents) -> Iterator[tuple[int, Redirect]]:
+    """Yield the two redirects of each checksum detour. See `compiler/checksum_detour.py`."""
+    inner = {root.by_index[index].owner: index for index in root.unchecksummed}
+    for link in root.by_index.values() if inner else ():
+        if link.kind == TAP and link.marked in inner and not is_kernel_port(root, link):
+            yield link.index, Redirect(inner[link.marked])
+            yield inner[link.marked], Redirect(link.index)
 
 
 def is_host_port(owner: Owner) -> bool:

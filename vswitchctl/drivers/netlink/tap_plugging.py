@@ -44,6 +44,7 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
     batch = Batch()
     if any(not change.desired.master for change in changes):
         _isolate_from_bridges()
+    _leave_detours(work, [change for change in changes if _changes_owner(change)])
     _add_tap_filters(work, changes)
     for change in changes:
         name, spec = str(change.key), change.desired
@@ -77,6 +78,7 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     allow a retry, the bridge's name stays saved in the device's interface alias until the move succeeds.
     """
     batch, marked = Batch(), list[Change]()
+    _leave_detours(work, [change for change in changes if _is_marked_for(work, change)])
     for change in changes:
         name = str(change.key)
         link = _find_tap(work, name)
@@ -104,6 +106,21 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         with suppress(OSError):  # Ignore errors, because the kernel may lack nftables for bridges.
             unguard()
     work.done(len(changes))
+
+
+def _changes_owner(change: Change) -> bool:
+    return change.observed is not None and change.observed.owner != change.desired.owner
+
+
+def _is_marked_for(work: Work, change: Change) -> bool:
+    link = _find_tap(work, str(change.key))
+    return link is not None and link.marked == change.owner
+
+
+def _leave_detours(work: Work, changes: Sequence[Change]) -> None:
+    """Disconnect TAP devices from their checksum detours, which may serve other VMs next."""
+    links = (_find_tap(work, str(change.key)) for change in changes)
+    work.filters.end_redirects(link.index for link in links if link is not None)
 
 
 def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:

@@ -180,7 +180,6 @@ class Vif:
     - `filter` is libvirt's network filter.
     - `outbound` is libvirt's outbound rate limit in kbit/s.
     - `isolated` is true if the domain XML requests port isolation on a Linux bridge.
-    - `alone` is true if libvirt's setup prevents the NIC from reaching other VMs.
     - `network` is the running NIC's libvirt network, '' if it has none, or None if unknown.
     - `unplugged` is true if vswitchctl manages the TAP, but the TAP has no port and the VM is not arriving.
     """
@@ -199,7 +198,6 @@ class Vif:
     filter: str = ""
     outbound: int = 0
     isolated: bool = False
-    alone: bool = False
     network: str | None = None
     unplugged: bool = False
 

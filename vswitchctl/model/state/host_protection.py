@@ -20,6 +20,20 @@ class HostFilter(StrEnum):
     """Drop only link-local frames, which a Linux bridge would otherwise deliver to the host."""
 
 
+class Redirect(NamedTuple):
+    """An ingress filter that sends all frames out of another device, and so hides them from the host too."""
+
+    ifindex: int
+
+
+IngressFilter = HostFilter | Redirect
+
+
+def hides_all(kind: IngressFilter | None) -> bool:
+    """Check whether a filter keeps every frame away from the host's IP stack and from Linux bridges."""
+    return kind is HostFilter.ALL or isinstance(kind, Redirect)
+
+
 @dataclass(frozen=True, slots=True)
 class ForeignDevices:
     """The devices outside vswitchctl's ownership through which VM traffic could reach the host.
