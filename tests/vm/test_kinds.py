@@ -143,6 +143,8 @@ def test_a_move_that_would_break_tcp_is_refused(host: Hypervisor, stack: Hypervi
     host.define(DOMAIN, Nic(A, kind="bridge", source="theirs", openvswitch=True, offload=True))
     host.virsh("start", "--paused", DOMAIN)
     until(lambda: "theirs" in stack.cli("vm", "list"), "the daemon knows the VM")
-    refusal = " ".join(stack.apply_text(TOPOLOGY, code=1).split())
+    file = host.directory / "topology.yaml"
+    file.write_text(TOPOLOGY)
+    refusal = " ".join(stack.call("apply", str(file), "--yes").stderr.split())
     assert "wrong checksums" in refusal and "csum='off'" in refusal
     assert stack.port_bridge(host.tap(DOMAIN, A)) == "theirs"

@@ -21,8 +21,8 @@ PlugOption = Annotated[
     typer.Option(
         "--plug",
         help=(
-            "In a topology of several hosts, add an Open vSwitch bridge on each host, and link the "
-            "physical LAN and the VMs' NICs to that bridge."
+            "Add an Open vSwitch bridge on each host, and move the VMs' NICs to it. The new bridge is linked "
+            "to their Linux bridges, such as br0 and virbr0. With several hosts, VLANs are linked directly."
         ),
     ),
 ]
@@ -63,14 +63,15 @@ def import_libvirt(
     bridges and physical LANs of the host. Applying the file changes nothing, unless you use --plug.
     """
     from vswitchctl.model.topology import Topology
+    from vswitchctl.vms.import_linux_bridges import plug_single_host
 
-    if plug and not all_hosts:
-        raise UserError("--plug works only when you import several hosts", "add --all-hosts")
     with context.client(ctx) as client:
         if not all_hosts:
-            _write_topology(
-                client.one("GET", "/vms:discover", Topology, name=name, tenant=tenant), output, json
-            )
+            found = client.one("GET", "/vms:discover", Topology, name=name, tenant=tenant)
+            topology, notes = plug_single_host(found) if plug else (found, ())
+            _write_topology(topology, output, json)
+            for note in notes:
+                note_line(note)
             return
         hosts = [host.name for host in client.hosts()]
     parts: dict[str, Topology] = {}

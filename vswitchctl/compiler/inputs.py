@@ -7,6 +7,7 @@ from typing import Any
 
 from vswitchctl.compiler.cache import Cache, Step, Value, step
 from vswitchctl.model.document.node_index import NodeIndex, index_nodes
+from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
@@ -163,7 +164,7 @@ def device_facts(
     return Facts(
         host=host,
         system_datapath=system_datapath,
-        linux_bridges=frozenset(name for name in linux_bridges if name in layout.nodes),
+        linux_bridges=linux_bridges & set(linux_bridge_devices(layout.nodes).values()),
         devices={
             name: devices[name]._replace(up=True, addresses=frozenset(), given=frozenset())
             for name in shared & devices.keys()

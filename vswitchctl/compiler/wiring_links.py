@@ -169,14 +169,15 @@ def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
 def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
-        is_linux_bridge = isinstance(builder.topology.nodes[end], LinuxBridge)
+        node = builder.topology.nodes[end]
+        master = node.device or end if isinstance(node, LinuxBridge) else None
         # Disable checksum offload on links from a Linux bridge to the userspace datapath.
-        leads_to_ovs = is_linux_bridge and isinstance(builder.topology.nodes.get(other), Bridge)
+        leads_to_ovs = master is not None and isinstance(builder.topology.nodes.get(other), Bridge)
         return VethEnd(
             ROOT,
             builder.device_name(end, other),
             builder.link_mtu(end, other),
-            master=end if is_linux_bridge else None,
+            master=master,
             tx_checksum=builder.tx_checksum or not leads_to_ovs,
         )
     return _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)

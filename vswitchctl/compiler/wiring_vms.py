@@ -84,7 +84,9 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         vif = builder.facts.vms.vif(VifKey(node.domain, mac))
         if end in builder.coming and not vif.ours:
             continue  # Skip a VM that runs elsewhere, even if a local VM has the same name.
-        in_linux = isinstance(builder.topology.nodes[bridge], LinuxBridge)
+        switch = builder.topology.nodes[bridge]
+        in_linux = isinstance(switch, LinuxBridge)
+        device = switch.device or bridge if isinstance(switch, LinuxBridge) else bridge
         if in_linux and not vif.device:
             vif = builder.facts.vms.held.get(owner.text, vif)
         lost = "" if in_linux else _describe_lost_protection(builder, end, vif)
@@ -95,7 +97,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             # libvirt has changed the NIC's network. Disconnect the NIC until the topology is updated.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
-        elif refusal := _find_refusal(builder, end, vif, bridge):
+        elif refusal := _find_refusal(builder, end, vif, device):
             # Keep the TAP device out of libvirt's Linux bridge, which may lead to the LAN.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             if end in builder.coming:
@@ -112,7 +114,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.add_port(bridge, end, port, OvsPortSpec(owner, vif=marks))
             vif = _with_checksum_warning(builder, vif, bridge)
         elif vif.device:
-            vif = _tap_in_linux_bridge(builder, vif, bridge, owner)
+            vif = _tap_in_linux_bridge(builder, vif, device, owner)
         _record_nic_status(builder, end, owner, vif, lost)
 
 

@@ -27,6 +27,7 @@ from vswitchctl.model.topology import (
     VLAN_MIN,
     VNI_MAX,
     VNI_MIN,
+    LinuxBridge,
     Namespace,
     Node,
     Spanning,
@@ -293,5 +294,7 @@ def _node_resources(name: str, node: Node) -> Iterable[str]:
     elif isinstance(node, Vm):
         for mac in node.nics:
             yield f"vif:{node.domain}/{mac}"
+    elif isinstance(node, LinuxBridge):
+        yield f"dev:{node.device or name}"
     else:
         yield f"dev:{name}"

@@ -8,25 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
-from vswitchctl.model.topology import Lan, Topology, Vm, device_name
+from vswitchctl.model.topology import Lan, Network, Topology, Vm, device_name
 from vswitchctl.vms.import_lans import choose_unused_name
+from vswitchctl.vms.import_linux_bridges import ImportedTopology, bridged_nics, describe_separate_networks
 
 
-class MergedTopology(NamedTuple):
-    """A merged topology, with notes on what the merge has assumed or omitted."""
-
-    topology: Topology
-    notes: tuple[str, ...]
-
-
-def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> MergedTopology:
+def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> ImportedTopology:
     """Merge the topologies that were imported from several hosts into one topology.
 
     By default, applying the result changes nothing on the hosts. Pass `plug=True` to add bridges that connect
-    the VMs to their physical LANs.
+    the VMs to their physical LANs and to their Linux bridges.
     """
     site = _SiteBuilder(plug)
     for host, part in parts.items():
@@ -44,7 +38,7 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
             "links": site.links,
         }
     )
-    return MergedTopology(topology, tuple(site.notes))
+    return ImportedTopology(topology, (*site.notes, *describe_separate_networks(site.hosts_by_bridge)))
 
 
 @dataclass
@@ -75,6 +69,7 @@ class _SiteBuilder:
     lans: list[_PhysicalLan] = field(default_factory=list)
     on_lan: dict[tuple[str, str], str] = field(default_factory=dict)
     nics: dict[str, str] = field(default_factory=dict)
+    hosts_by_bridge: dict[str, list[str]] = field(default_factory=dict)
 
     def lans_of(self, host: str, part: Topology) -> None:
         """Assign each uplink of a host to a physical LAN, and each VLAN of the uplink to a network."""
@@ -88,7 +83,7 @@ class _SiteBuilder:
             lan.interfaces[host] = node.interface
             for network, tag in node.trunk.items():
                 if tag not in lan.networks:
-                    lan.networks[tag] = self._network(network, part.networks[network].tenant, host)
+                    lan.networks[tag] = self._network(network, part.networks[network], host)
                 self.on_lan[host, network] = lan.networks[tag]
 
     def _find_lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
@@ -103,13 +98,13 @@ class _SiteBuilder:
         ]
         return min(candidates, key=lambda lan: interface not in lan.interfaces.values(), default=None)
 
-    def _network(self, wanted: str, tenant: str, host: str) -> str:
+    def _network(self, wanted: str, imported: Network, host: str) -> str:
         name = (
             choose_unused_name(wanted, ())
             if wanted not in self.networks
             else choose_unused_name(f"{wanted}-{host}", self.networks)
         )
-        self.networks[name] = {"tenant": tenant}
+        self.networks[name] = imported.model_dump(mode="json", exclude_defaults=True)
         return name
 
     def lan_nodes(self) -> dict[str, Any]:
@@ -144,13 +139,26 @@ class _SiteBuilder:
 
     def host(self, host: str, part: Topology) -> None:
         """Add the VMs of a host to the merged topology."""
-        if self.plug and any(host in lan.interfaces for lan in self.lans):
+        if self.plug and (bridged_nics(part) or any(host in lan.interfaces for lan in self.lans)):
             self.nodes[_host_bridge_name(host)] = {"kind": "bridge", "host": host}
         bridges = {end: peer for link in part.links for end, peer in link.ways}
         local_networks: dict[str, str] = {}
         for name, node in part.nodes.items():
             if isinstance(node, Vm):
                 self._add_vm(host, name, node, part, bridges, local_networks)
+
+    def _link_linux_bridge(self, host: str, device: str, network: str) -> None:
+        """Declare a Linux bridge of a host, and link it to the host's new bridge."""
+        name = choose_unused_name(f"{device}-{host}", self.nodes)
+        self.nodes[name] = {
+            "kind": "linux-bridge",
+            "host": host,
+            "network": network,
+            "external": True,
+            "device": device,
+        }
+        self.links.append({"ends": [name, _host_bridge_name(host)]})
+        self.hosts_by_bridge.setdefault(device, []).append(host)
 
     def _add_vm(
         self,
@@ -174,14 +182,22 @@ class _SiteBuilder:
             self.nics[mac] = key
             network, note = self.on_lan.get((host, interface.network)), interface.description
             bridge = bridges.get(f"{name}:{mac}", "")
+            is_plugged = self.plug and (network is not None or bool(bridge))
             if network is None:
-                tenant = part.networks[interface.network].tenant
                 if interface.network not in local:
-                    local[interface.network] = self._network(f"{interface.network}-{host}", tenant, host)
+                    imported = part.networks[interface.network]
+                    local[interface.network] = self._network(f"{interface.network}-{host}", imported, host)
+                    if is_plugged:
+                        self._link_linux_bridge(host, bridge, local[interface.network])
                 network = local[interface.network]
-            elif self.plug:
+            if is_plugged:
                 self.links.append({"ends": [f"{key}:{mac}", _host_bridge_name(host)]})
                 bridge = note = ""
+            elif self.plug:
+                self.notes.append(
+                    f"NIC {key}:{mac} is not moved, because it is neither in a Linux bridge nor in a VLAN of "
+                    "a physical LAN"
+                )
             note = f"this NIC is attached to bridge '{bridge}' on host {host}" if bridge else note
             interfaces[mac] = {
                 **interface.model_dump(mode="json", exclude_defaults=True),

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
-from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
+from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.members import MAX_NAME_LENGTH, is_ours, node_name
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
@@ -95,6 +95,9 @@ class _Draft:
         network = self._network(libvirt_network.name if libvirt_network is not None else bridge)
         if libvirt_network is not None and libvirt_network.subnets:
             self.networks[network]["subnets"] = list(libvirt_network.subnets)
+        device = self.netlink.addressed.get(bridge)
+        if device is not None and device.mtu != DEFAULT_MTU:
+            self.networks[network]["mtu"] = device.mtu
         self.network_of[bridge] = network
         self.nodes[bridge] = {"kind": "linux-bridge", "network": network, "external": True}
 

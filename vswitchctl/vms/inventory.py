@@ -17,6 +17,7 @@ from vswitchctl.drivers.netlink.fdb import read_learned_macs
 from vswitchctl.errors import UserError
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.domains import (
@@ -32,7 +33,7 @@ from vswitchctl.model.state.domains import (
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import libvirt_names, network_bridge
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
-from vswitchctl.model.topology import Interface, LinuxBridge, Topology, Vm
+from vswitchctl.model.topology import Interface, Topology, Vm
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
@@ -194,10 +195,9 @@ class _VmSnapshot:
         }
         self._names = Counter(domain.name for domain in domains.domains)
         self._topologies = {
-            node_name: name
+            device: name
             for name, stored in sorted(intent.items())
-            for node_name, node in stored.topology.nodes.items()
-            if isinstance(node, LinuxBridge)
+            for device in linux_bridge_devices(stored.topology.nodes).values()
         }
         own_networks = (
             (name, network) for name, stored in intent.items() for network in libvirt_names(stored.declared)

@@ -137,7 +137,6 @@ def test_files_of_several_hosts_are_joined(cli: CommandLine) -> None:
         cli.write("site.yaml", result.out)
         refused = cli.run("import", "hosts", *files)
         assert refused.code == 1 and said in refused.err
-    assert "add --all-hosts" in cli.run("import", "libvirt", "--plug").err
 
 
 @pytest.mark.parametrize("group", ["vm", "import"])

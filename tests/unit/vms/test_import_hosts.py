@@ -10,6 +10,7 @@ from vswitchctl.topology.load import load_text
 from vswitchctl.topology.validate import validate
 from vswitchctl.vms.import_hosts import join_hosts
 from vswitchctl.vms.import_lans import with_lans
+from vswitchctl.vms.import_linux_bridges import plug_single_host
 
 
 def imported(number: int, device: str, *tags: int) -> Topology:
@@ -87,3 +88,36 @@ def test_a_machine_that_two_hosts_define_is_declared_once() -> None:
     topology, notes = join_hosts(twice, "site")
     assert [name for name in topology.nodes if name.startswith("web")] == ["web"]
     assert "VM 'web' on host hv2 was not imported, because VM 'web' has the same MAC address" in notes
+
+
+def test_the_linux_bridges_of_several_hosts_are_linked_although_they_have_one_name() -> None:
+    parts = {"hv1": imported(1, "eno1", 101), "hv2": imported(2, "eno1", 101)}
+    topology, notes = join_hosts(parts, "site", plug=True)
+    assert problems(topology) == []
+    bridge = topology.nodes["virbr0-hv2"]
+    assert (bridge.device, bridge.host, bridge.network) == ("virbr0", "hv2", "default-hv2")
+    ends = {link.ends for link in topology.links}
+    assert {("virbr0-hv2", "br-hv2"), ("web-hv2:52:54:00:00:02:02", "br-hv2")} < ends
+    assert "bridge 'virbr0' of each of these hosts is imported as a network of its own" in notes[-1]
+
+
+def test_a_single_host_keeps_its_linux_bridges_behind_the_new_bridge() -> None:
+    topology, notes = plug_single_host(imported(1, "eno1", 101, 102))
+    assert (problems(topology), notes) == ([], ())
+    assert {link.ends for link in topology.links} == {
+        (end, "br-vms") for end in ("br101", "virbr0", "web:52:54:00:00:01:01", "web:52:54:00:00:01:02")
+    }
+
+
+def test_one_device_is_declared_once_and_only_if_it_is_external() -> None:
+    text = """
+    name: t
+    networks: {a: {}, b: {}}
+    nodes:
+      br0: {kind: linux-bridge, network: a, external: true}
+      again: {kind: linux-bridge, network: b, external: true, device: br0}
+      ours: {kind: linux-bridge, network: b, device: br1}
+    """
+    errors = [str(finding) for finding in load_text(text, "t.yaml").findings if finding.severity == "error"]
+    assert len(errors) == 2
+    assert "node 'br0' already uses the device" in errors[0] and "only an external" in errors[1]

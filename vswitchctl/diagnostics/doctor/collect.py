@@ -341,7 +341,7 @@ def _read_mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
         for end in (veth.a, veth.b):
             mtus[end.namespace, end.name] = end.mtu
     nodes = [item for stored in intent.values() for item in stored.topology.nodes.items()]
-    names = [name for name, node in nodes if isinstance(node, LinuxBridge)]
+    names = [node.device or name for name, node in nodes if isinstance(node, LinuxBridge)]
     names += [device for _, node in nodes if isinstance(node, Uplink) for device in node.interfaces]
     return mtus | {("", name): mtu for name, mtu in device_mtus(names).items()}
 

@@ -64,7 +64,7 @@ def required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
     for name, node in topology.nodes.items():
         if isinstance(node, LinuxBridge):
             mtu = topology.networks[node.network].mtu
-            yield RequiredMtu(("", name), mtu, f"nodes/{name}", (node.network,))
+            yield RequiredMtu(("", node.device or name), mtu, f"nodes/{name}", (node.network,))
         elif isinstance(node, Uplink):
             carried = tuple(dict.fromkeys((*([node.network] if node.network else []), *node.trunk)))
             mtu = max((topology.networks[network].mtu for network in carried), default=0)

@@ -58,11 +58,11 @@ def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPo
     """Warn if an unmanaged device on a Linux bridge uses the MAC address of a topology interface."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():
-        if not isinstance(node, LinuxBridge) or bridge not in learned:
+        if not isinstance(node, LinuxBridge) or (node.device or bridge) not in learned:
             continue
         for end, interface in stored.topology.endpoints().items():
             mac = stored.topology.endpoint_mac(end)
-            port = learned[bridge].get(mac)
+            port = learned[node.device or bridge].get(mac)
             if interface.network == node.network and port and attached[node.network].get(end) != bridge:
                 yield _finding(
                     check="doubled",

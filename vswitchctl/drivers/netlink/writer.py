@@ -255,8 +255,8 @@ class Writer(Work):
                 except OSError as error:
                     self.fail(change, f"cannot open namespace '{second.namespace}': {error.strerror}")
                     continue
-                peer = message.VethPeer(second.name, second.mtu, second.mac, descriptor)
-                request = message.new_veth(first.name, first.mtu, first.mac, peer)
+                peer = message.VethPeer(second.name, second.mtu, _first_mac(second), descriptor)
+                request = message.new_veth(first.name, first.mtu, _first_mac(first), peer)
                 batches[first.namespace].add(change, request)
                 self.touched.add(second.namespace)
             for namespace, batch in batches.items():
@@ -381,6 +381,16 @@ class Writer(Work):
 def _ends(change: Change) -> tuple[VethEnd, VethEnd]:
     spec: VethSpec = change.desired
     return spec.a, spec.b
+
+
+def _first_mac(end: VethEnd) -> str | None:
+    """Return the MAC address of a new veth device, or None to let the kernel choose it.
+
+    A Linux bridge without an address of its own takes the lowest address of its ports
+    (br_stp_recalculate_bridge_id in net/bridge/br_stp_if.c). A new port therefore gets a high address, so
+    that the host keeps its address on a bridge such as br0.
+    """
+    return f"fe:ff:{os.urandom(4).hex(':')}" if end.master and end.mac is None else end.mac
 
 
 def _loopback_request(spec: NamespaceSpec) -> bytes:

@@ -122,7 +122,22 @@ class LinuxBridge(Placed):
             "to the bridge, but never creates or deletes the bridge. Default: false."
         ),
     )
+    device: str | None = key(
+        None,
+        since="0.9.0",
+        min_length=1,
+        max_length=IFNAME_MAX,
+        description=(
+            "The device name of an external Linux bridge. Use this key if several hosts have a bridge with "
+            "the same name, such as br0. Default: the name of the node."
+        ),
+    )
     learn_limit: LearnLimit = LEARN_LIMIT
+
+
+def linux_bridge_devices(nodes: Mapping[str, object]) -> dict[str, str]:
+    """Map the name of each Linux bridge among the nodes to the name of its device."""
+    return {name: node.device or name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
 
 
 class Namespace(Placed):

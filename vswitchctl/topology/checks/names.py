@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
+from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Uplink, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -65,7 +66,11 @@ def check_device_names(subject: Subject) -> Iterator[Issue]:
     for name, node in subject.topology.nodes.items():
         problem = None
         path: Path = ("nodes", name)
-        if isinstance(node, Bridge | LinuxBridge):
+        if isinstance(node, LinuxBridge) and node.device is not None:
+            problem, path = device_problem(node.device), (*path, "device")
+            if not node.external:
+                problem = "only an external Linux bridge can have this key", "name the node after the device"
+        elif isinstance(node, Bridge | LinuxBridge):
             problem = device_problem(name)
         elif isinstance(node, Uplink):
             problem = next(filter(None, map(device_problem, node.interfaces)), None)
@@ -82,6 +87,23 @@ def check_device_names(subject: Subject) -> Iterator[Issue]:
         problem = device_problem(str(placed.path[-1]))
         if problem:
             yield Issue(placed.path, *problem)
+
+
+def check_bridge_devices(subject: Subject) -> Iterator[Issue]:
+    """Check that the key `device` of a Linux bridge names no device that another node of its host uses."""
+    nodes = subject.topology.nodes
+    renamed = {name: device for name, device in linux_bridge_devices(nodes).items() if device != name}
+    hosts = placement(subject.topology) if renamed else {}
+    users: dict[tuple[str | None, str], str] = {}
+    for name, node in nodes.items() if renamed else ():
+        if isinstance(node, Uplink):
+            users |= {(hosts.get(name), device): name for device in node.interfaces}
+        elif isinstance(node, Bridge | LinuxBridge) and name not in renamed:
+            users[hosts.get(name), name] = name
+    for name, device in renamed.items():
+        if (user := users.setdefault((hosts.get(name), device), name)) != name:
+            message = f"node '{user}' already uses the device {shown(device)} of this host"
+            yield Issue(("nodes", name, "device"), message, "declare each device only once")
 
 
 def check_uplink_devices(subject: Subject) -> Iterator[Issue]:
