@@ -65,6 +65,7 @@ def init(
     """
     from vswitchctl.cluster.ports import describe_ports, member_sockets
     from vswitchctl.daemon import launch
+    from vswitchctl.drivers.host_firewall import describe_opening_ports
     from vswitchctl.membership.database_role import DatabaseRole
     from vswitchctl.membership.setup import create_cluster
 
@@ -76,6 +77,8 @@ def init(
     else:
         print_text(f"Initialized the cluster on host {settings.host} ({settings.peer_listen}).")
         print_text(f"Allow the TCP {describe_ports(ports)} between the hosts, in the firewall of each host.")
+        if firewall := describe_opening_ports():
+            print_text(firewall)
         print_text("To add a host, run: vswitchctl cluster invite NAME --eligible")
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Final, Literal, NamedTuple
 
+from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.model.views.database import FAILED, ClusterView
 
 MAX_LAG_ENTRIES: Final = 100
@@ -89,6 +90,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
             (
                 f"check that the firewall of this host accepts connections to {_local_address(cluster)}. To "
                 "see the closed ports and the state of each member, run: vswitchctl cluster status"
+                + (f". {firewall}" if (firewall := describe_opening_ports()) else "")
             ),
         )
     if missing := [address for address in unreachable if address not in listening]:

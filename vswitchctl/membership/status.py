@@ -11,6 +11,7 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.ports import describe_ports, is_absent
 from vswitchctl.cluster.records import Roster
+from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import Unreachable
@@ -159,10 +160,12 @@ def _find_faults(
     if closed := connections.closed_ports(name):
         ports = describe_ports(closed)
         remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
+        firewall = describe_opening_ports(name) if name == settings.host else ""
         yield _Fault(
             f"unreachable on {ports}",
             f"host {name} accepts no connections on TCP {ports}; {remedy}"
-            + (f"; {ADDRESS_REMEDY}" if location.peer_port in closed else ""),
+            + (f"; {ADDRESS_REMEDY}" if location.peer_port in closed else "")
+            + (f". {firewall}" if firewall else ""),
         )
     if unreached := connections.unreached_ports(name):
         state = f"cannot reach {_describe_unreached(unreached)}"

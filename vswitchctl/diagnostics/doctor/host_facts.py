@@ -25,15 +25,12 @@ from vswitchctl.settings import Settings
 
 MODULES = {
     "veth": "CONFIG_VETH", "bridge": "CONFIG_BRIDGE", "tun": "CONFIG_TUN",
-    "nf_conntrack": "CONFIG_NF_CONNTRACK", "openvswitch": "CONFIG_OPENVSWITCH", "act_mirred": "CONFIG_NET_ACT_MIRRED",
+    "nf_conntrack": "CONFIG_NF_CONNTRACK", "openvswitch": "CONFIG_OPENVSWITCH",
+    "act_mirred": "CONFIG_NET_ACT_MIRRED",
 }  # fmt: skip
 """`MODULES` maps each checked kernel module to the option that builds the module into the kernel."""
 
-SYSCTLS = (
-    "net.ipv4.conf.all.rp_filter",
-    "net.bridge.bridge-nf-call-iptables",
-    "net.bridge.bridge-nf-call-ip6tables",
-)
+SYSCTLS = ("net.ipv4.conf.all.rp_filter",)
 
 _SIOCGIFMTU = 0x8921
 """This ioctl request reads the MTU of a device. It is defined in linux/sockios.h."""

@@ -14,7 +14,6 @@ from vswitchctl.model.views.doctor import FindingView
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
 """The daemon's systemd unit grants these capabilities. The bit numbers are from linux/capability.h."""
 
-BRIDGE_FILTERS = ("net.bridge.bridge-nf-call-iptables", "net.bridge.bridge-nf-call-ip6tables")
 RP_FILTER = "net.ipv4.conf.all.rp_filter"
 RP_FILTER_STRICT = "1"
 """This value of rp_filter means strict reverse path filtering (RFC 3704 section 2.2).
@@ -131,22 +130,6 @@ def _check_clock(kernel: KernelFacts) -> FindingView:
 def _check_sysctls(facts: HostFacts) -> Iterator[FindingView]:
     kernel = facts.kernel
     warnings = []
-    filters = [name for name in BRIDGE_FILTERS if kernel.sysctls.get(name) == "1"]
-    if filters and _has_linux_bridges(facts):
-        warnings.append(
-            _finding(
-                check="sysctls",
-                level="warning",
-                found=(
-                    "the host's firewall filters the frames that cross Linux bridges, because of the "
-                    f"sysctl setting {', '.join(filters)} = 1"
-                ),
-                remedy=(
-                    f"run 'sysctl -w {filters[0]}=0', or allow the bridged traffic in the firewall's "
-                    "FORWARD chain"
-                ),
-            )
-        )
     if kernel.sysctls.get(RP_FILTER) == RP_FILTER_STRICT and "tun" in _node_kinds(facts.intent):
         warnings.append(
             _finding(

@@ -7,15 +7,11 @@ doctor` shows how to fix the problem.
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.trace import TraceView
-
-SYSCTLS = Path("/proc/sys/net/bridge")
-"""This sysctl directory exists only while the br_netfilter module is loaded."""
 
 
 def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
@@ -43,8 +39,4 @@ def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, hos
 
 def _is_filtered(packet: str) -> bool:
     """Check whether br_netfilter passes this packet to iptables or ip6tables in a Linux bridge."""
-    name = "ip6tables" if "ipv6_dst=" in packet else "iptables" if "nw_dst=" in packet else ""
-    try:
-        return (SYSCTLS / f"bridge-nf-call-{name}").read_text().strip() == "1"
-    except OSError:
-        return False
+    return filters_bridges(6) if "ipv6_dst=" in packet else "nw_dst=" in packet and filters_bridges(4)

@@ -7,9 +7,7 @@ frames before the filter does.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import socket
-import struct
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -39,7 +37,7 @@ Each address needs four instructions, and a jump in classic BPF can skip at most
 HOP_LIMIT: Final = 64
 
 # These constants from linux/if_ether.h and asm-generic/socket.h are missing in Python.
-_ETH_P_ALL, _SO_ATTACH_FILTER = 3, 26
+_ETH_P_ALL = 3
 
 
 def checksum(data: bytes) -> bytes:
@@ -121,10 +119,7 @@ class ClientSockets:
             self._attach_filter()
 
     def _attach_filter(self) -> None:
-        code = bpf.assemble([*self._selection, *_drop_muted(self._muted)])
-        program = ctypes.create_string_buffer(code)
-        sock_fprog = struct.pack("HP", len(code) // bpf.INSTRUCTION_BYTES, ctypes.addressof(program))
-        self._requests.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, sock_fprog)
+        bpf.attach(self._requests, bpf.assemble([*self._selection, *_drop_muted(self._muted)]))
 
 
 def _drop_muted(muted: Iterable[bytes]) -> Iterator[Line]:

@@ -4,22 +4,19 @@ vswitchctl moves each VM's TAP device from libvirt's Linux bridge to Open vSwitc
 moves the devices back (virDomainNetNotifyActualDevice in src/conf/domain_conf.c). Tenants could then reach
 each other through the Linux bridge. The table therefore drops all frames between these TAP devices and Linux
 bridges, even while the daemon is stopped.
-
-pyroute2's class NFTables is not used, because it reports no errors for a transaction with several commands.
 """
 
 from __future__ import annotations
 
-import socket
 import sys
 from typing import Any, Final
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLMSG_ERROR
+from pyroute2.netlink import NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 from pyroute2.nftables.expressions import genex, verdict
 
-from vswitchctl.drivers.netlink.parse import messages, parse_error
+from vswitchctl.drivers.netlink import nftables
 from vswitchctl.drivers.netlink.pyroute2_calls import (
     encode_request,
     nested,
@@ -32,7 +29,7 @@ TABLE: Final = "vswitchctl"
 
 # These constants are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
 NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 0x10, 0x11
-NFPROTO_BRIDGE, NF_DROP = 7, 0
+NF_DROP = 0
 NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING = 0, 4
 
 _CHANGE_FLAGS: Final = NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND
@@ -65,7 +62,7 @@ def unguard() -> None:
 
 def is_guarded() -> bool:
     """Check whether the nftables table exists. Raises OSError."""
-    return _send(_table_request(nft.NFT_MSG_GETTABLE, flags=0)) is None
+    return nftables.has_table(nftables.NFPROTO_BRIDGE, TABLE)
 
 
 def _delete_table() -> list[bytes]:
@@ -76,8 +73,8 @@ def _delete_table() -> list[bytes]:
     return [_table_request(nft.NFT_MSG_NEWTABLE), _table_request(nft.NFT_MSG_DELTABLE)]
 
 
-def _table_request(kind: int, flags: int = _CHANGE_FLAGS) -> bytes:
-    return _request(nft.nft_table_msg, kind, flags, NFTA_TABLE_NAME=TABLE)
+def _table_request(kind: int) -> bytes:
+    return _request(nft.nft_table_msg, kind, NFTA_TABLE_NAME=TABLE)
 
 
 def _add_chain(name: str, hook: int) -> bytes:
@@ -111,11 +108,8 @@ def _add_drop_rule(chain: str, group_key: int) -> bytes:
     )
 
 
-def _request(
-    message_class: type[nfgen_msg], kind: int, flags: int = _CHANGE_FLAGS, **attributes: Any
-) -> bytes:
-    fields = {"nfgen_family": NFPROTO_BRIDGE}
-    return encode_request(message_class, NFNL_SUBSYS_NFTABLES << 8 | kind, fields, attributes, flags)
+def _request(message_class: type[nfgen_msg], kind: int, **attributes: Any) -> bytes:
+    return nftables.request(message_class, nftables.NFPROTO_BRIDGE, kind, _CHANGE_FLAGS, **attributes)
 
 
 def _commit(*requests: bytes) -> None:
@@ -124,26 +118,8 @@ def _commit(*requests: bytes) -> None:
         encode_request(nfgen_msg, kind, {"res_id": NFNL_SUBSYS_NFTABLES}, {}, flags=0)
         for kind in (NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END)
     )
-    if error := _send(b"".join((begin, *requests, end))):
+    if error := nftables.send(b"".join((begin, *requests, end))):
         raise OSError(
             error.errno,
             "cannot create the nftables table that keeps the TAP devices of VMs out of Linux bridges",
         )
-
-
-def _send(datagram: bytes) -> OSError | None:
-    """Send netlink requests to netfilter, and return the first error or None.
-
-    There is no need to wait for the replies, because the kernel queues them before send() returns.
-    """
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netfilter:
-        netfilter.bind((0, 0))
-        netfilter.send(datagram)
-        while True:
-            try:
-                replies = netfilter.recv(65536, socket.MSG_DONTWAIT)
-            except BlockingIOError:
-                return None
-            for kind, flags, _, body in messages(replies):
-                if kind == NLMSG_ERROR and (error := parse_error(flags, body)):
-                    return error

@@ -6,6 +6,8 @@ does not need CAP_BPF, which the systemd unit does not grant.
 
 from __future__ import annotations
 
+import ctypes
+import socket
 import struct
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -23,6 +25,7 @@ PACKET_TYPE: Final = 0xFFFFF004
 A BPF program reads from this offset to get the packet type, such as PACKET_LOOPBACK.
 """
 
+_SO_ATTACH_FILTER: Final = 26
 _SOCK_FILTER: Final = struct.Struct("HBBI")
 INSTRUCTION_BYTES: Final = _SOCK_FILTER.size
 
@@ -58,3 +61,10 @@ def assemble(lines: Iterable[Line]) -> bytes:
         then, otherwise = (labels[label] - following if label else 0 for label in targets)
         program += _SOCK_FILTER.pack(opcode, then, otherwise, operand)
     return program
+
+
+def attach(target: socket.socket, program: bytes) -> None:
+    """Let a socket receive only the packets that the program accepts. See SO_ATTACH_FILTER in socket(7)."""
+    buffer = ctypes.create_string_buffer(program, len(program))
+    sock_fprog = struct.pack("HP", len(program) // INSTRUCTION_BYTES, ctypes.addressof(buffer))
+    target.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, sock_fprog)

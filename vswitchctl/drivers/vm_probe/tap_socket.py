@@ -6,7 +6,6 @@ __netif_receive_skb_core). The socket therefore also receives the frames that po
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
 import socket
 import struct
@@ -21,7 +20,7 @@ from vswitchctl.drivers.netlink.classic_bpf import Instruction
 # These numbers are from linux/if_ether.h, linux/if_packet.h, linux/sockios.h and asm-generic/socket.h.
 _ETH_P_ALL, _ETH_P_ARP, _ETH_P_IPV6 = 0x0003, 0x0806, 0x86DD
 _SOL_PACKET, _PACKET_STATISTICS, _PACKET_QDISC_BYPASS = 263, 6, 20
-_SO_ATTACH_FILTER, _SO_RCVBUFFORCE = 26, 33
+_SO_RCVBUFFORCE = 33
 _SIOCGIFMTU: Final = 0x8921
 
 _ECHO_REPLY, _SOLICITATION, _ADVERTISEMENT = 129, 135, 136
@@ -57,9 +56,7 @@ class TapSocket:
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
         try:
-            program = ctypes.create_string_buffer(_FILTER, len(_FILTER))
-            pointer = struct.pack("HP", len(_FILTER) // bpf.INSTRUCTION_BYTES, ctypes.addressof(program))
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, pointer)
+            bpf.attach(self._socket, _FILTER)
             # Probes bypass the device's qdisc, so that a rate limit cannot delay them.
             self._socket.setsockopt(_SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
             try:

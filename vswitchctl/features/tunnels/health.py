@@ -14,6 +14,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, describe_place, read_switch
 from vswitchctl.drivers.echo import ping_addresses
+from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.diagnosis import (
     Diagnosis,
@@ -238,6 +239,8 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
                 f"{reason}"
             )
             remedy = f"Check the cable, the switch port and the firewall of {own}. {remedy}"
+        if group.place == host:
+            remedy = f"{remedy} {describe_opening_ports(host, group.address)}".rstrip()
         return view(
             health=Health.DOWN,
             reason=reason,

@@ -44,13 +44,15 @@ def test_a_healthy_host_has_nothing_but_what_is_in_order() -> None:
     }  # fmt: skip
 
 
-def test_the_host_s_firewall_sees_frames_of_guests_on_the_userspace_datapath() -> None:
-    """Their TAPs are in Linux bridges there."""
-    sysctls = {"net.bridge.bridge-nf-call-iptables": "1"}
-    filtered = replace(with_kernel(sysctls=sysctls), intent={"t": stored(with_node(kind="vm", domain="db"))})
-    assert "sysctls" in {finding.check for finding in bad(filtered)}
-    system = replace(filtered.switch, bridges=(replace(BRIDGE, datapath="system"),))
-    assert "sysctls" not in {finding.check for finding in bad(replace(filtered, switch=system))}
+def test_vms_on_the_userspace_datapath_need_the_module_for_redirects() -> None:
+    with_vm = replace(with_kernel(), intent={"t": stored(with_node(kind="vm", domain="db"))})
+    modules = {
+        name: frozenset(getattr(with_vm.kernel, name) - {"act_mirred"}) for name in ("loaded", "found")
+    }
+    lacking = replace(with_vm, kernel=replace(with_vm.kernel, **modules))
+    assert [finding for finding in bad(lacking) if "act_mirred" in finding.found]
+    system = replace(lacking.switch, bridges=(replace(BRIDGE, datapath="system"),))
+    assert not [finding for finding in bad(replace(lacking, switch=system)) if "act_mirred" in finding.found]
 
 
 def with_switch(**changed: object) -> HostFacts:
@@ -123,7 +125,6 @@ FAULTS: list[tuple[HostFacts, str, str, str]] = [
     ),
     (replace(healthy(), absent={"api_listen": "192.0.2.1"}), "error", "api_listen", "address 192.0.2.1,"),
     (with_kernel(synchronised=False), "warning", "clock", "is not synchronised"),
-    (with_kernel(sysctls={"net.bridge.bridge-nf-call-iptables": "1"}), "warning", "sysctls", "firewall"),
     (
         replace(
             with_kernel(sysctls={"net.ipv4.conf.all.rp_filter": "1"}),

@@ -48,7 +48,7 @@ def sysctls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """IPv4 is seen, IPv6 not."""
     for name, value in (("iptables", 1), ("ip6tables", 0)):
         (tmp_path / f"bridge-nf-call-{name}").write_text(f"{value}\n")
-    monkeypatch.setattr(bridge_firewall, "SYSCTLS", tmp_path)
+    monkeypatch.setattr("vswitchctl.drivers.host_firewall.BRIDGE_SYSCTLS", tmp_path)
     return tmp_path
 
 

@@ -1,0 +1,55 @@
+"""Send requests to nftables, and look up its tables and chains.
+
+pyroute2's class NFTables is not used, because it reports no errors for a transaction with several commands.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Any, Final
+
+from pyroute2.netlink import NETLINK_NETFILTER, NLMSG_ERROR
+from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
+from pyroute2.netlink.nfnetlink import nftsocket as nft
+
+from vswitchctl.drivers.netlink.parse import messages, parse_error
+from vswitchctl.drivers.netlink.pyroute2_calls import encode_request
+
+NFPROTO_INET: Final = 1
+NFPROTO_IPV4: Final = 2
+NFPROTO_BRIDGE: Final = 7
+"""These families of tables are from linux/netfilter.h."""
+
+
+def request(message_class: type[nfgen_msg], family: int, kind: int, flags: int, **attributes: Any) -> bytes:
+    fields = {"nfgen_family": family}
+    return encode_request(message_class, NFNL_SUBSYS_NFTABLES << 8 | kind, fields, attributes, flags)
+
+
+def has_table(family: int, table: str) -> bool:
+    """Check whether a table exists. Raises OSError."""
+    return send(request(nft.nft_table_msg, family, nft.NFT_MSG_GETTABLE, 0, NFTA_TABLE_NAME=table)) is None
+
+
+def has_chain(family: int, table: str, chain: str) -> bool:
+    """Check whether a chain exists. Raises OSError."""
+    names = {"NFTA_CHAIN_TABLE": table, "NFTA_CHAIN_NAME": chain}
+    return send(request(nft.nft_chain_msg, family, nft.NFT_MSG_GETCHAIN, 0, **names)) is None
+
+
+def send(datagram: bytes) -> OSError | None:
+    """Send netlink requests to netfilter, and return the first error or None.
+
+    There is no need to wait for the replies, because the kernel queues them before send() returns.
+    """
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netfilter:
+        netfilter.bind((0, 0))
+        netfilter.send(datagram)
+        while True:
+            try:
+                replies = netfilter.recv(65536, socket.MSG_DONTWAIT)
+            except BlockingIOError:
+                return None
+            for kind, flags, _, body in messages(replies):
+                if kind == NLMSG_ERROR and (error := parse_error(flags, body)):
+                    return error

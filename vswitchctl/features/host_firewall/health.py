@@ -1,0 +1,78 @@
+"""Report a Linux bridge whose packets the host's firewall drops."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_network
+
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
+from vswitchctl.drivers.bridge_probe import find_dropped_versions
+from vswitchctl.drivers.host_firewall import bridge_commands, filters_bridges, running_firewalls
+from vswitchctl.model.state.resources import NetlinkState, Owner
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.model.views.health import Health, HealthView
+
+
+def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    """Probe each Linux bridge that vswitchctl has created, if the firewall sees its packets.
+
+    An external bridge is left out, because its probes would reach the physical network.
+    """
+    devices = snapshot.last_pass.desired.netlink
+    for bridge, spec in devices.linux_bridges.items():
+        versions = [
+            version for version in _ip_versions(snapshot, bridge, spec.owner) if filters_bridges(version)
+        ]
+        if dropped := _probe(devices, bridge, versions) if versions else set():
+            yield _describe_fault(snapshot.host, bridge, spec.owner, sorted(dropped))
+
+
+def _ip_versions(snapshot: HealthSnapshot, bridge: str, owner: Owner) -> set[int]:
+    stored = snapshot.intent.get(owner.topology)
+    node = stored.topology.nodes.get(bridge) if stored else None
+    if stored is None or not isinstance(node, LinuxBridge):
+        return set()
+    return {ip_network(subnet).version for subnet in stored.topology.networks[node.network].subnets} or {4}
+
+
+def _probe(devices: NetlinkState, bridge: str, versions: list[int]) -> set[int]:
+    ends = [
+        (end, peer) for pair in devices.veths.values() for end, peer in ((pair.a, pair.b), (pair.b, pair.a))
+    ]
+    ports = {end.name: peer for end, peer in ends if end.master == bridge}
+    exits = [*list(ports)[1:], *(name for name, tap in devices.taps.items() if tap.master == bridge)]
+    if not ports or not exits:
+        return set()
+    try:
+        return find_dropped_versions(next(iter(ports.values())), exits[0], versions, PROBE_TIMEOUT)
+    except OSError:  # A device is missing, which the status of its link reports.
+        return set()
+
+
+def _describe_fault(host: str, bridge: str, owner: Owner, versions: list[int]) -> HealthView:
+    firewalls = running_firewalls()
+    names = f" ({' and '.join(firewalls)})" if firewalls else ""
+    commands = {
+        command: None for version in versions for command in bridge_commands(firewalls, bridge, version)
+    }
+    remedy = f"Run on host {host}: {' && '.join(commands)}"
+    if versions == [6] and "firewalld" in firewalls:
+        remedy = f"Set IPv6_rpfilter=no in /etc/firewalld/firewalld.conf. {remedy}"
+    protocols = " and ".join(f"IPv{version}" for version in versions)
+    return HealthView(
+        kind="switch",
+        name=bridge,
+        topology=owner.topology,
+        entity=owner.entity,
+        health=Health.DOWN,
+        reason=(
+            f"the firewall of host {host}{names} drops the {protocols} packets that cross the Linux bridge "
+            f"{bridge}"
+        ),
+        remedy=remedy,
+        cause=f"firewall:{host}:{bridge}",
+    )
+
+
+HOOKS = HealthHooks(lambda _: FeatureHealth(extensions=(Observer(("switch",), observe_linux_bridges),)))
