@@ -78,16 +78,12 @@ def test_an_address_on_the_bridge_itself_is_named_and_the_manual_s_way_works(
     assert (finding["found"], finding["entity"], finding["source"]) == (said, "nodes/br-a", f"{file}:6")
 
     run("ip", "address", "del", ADDRESS, "dev", "br-a")
-    (commands,) = documents.section(TITLE)
-    run("sh", "-ec", commands)
-    try:
-        file.write_text(with_host())
-        stack.apply(file)
-        assert " 2 received" in pings(check=True)
-        assert stack.json("plan", str(file))["warnings"] == []
-        assert [view for view in stack.json("doctor") if view["check"] == "addresses"] == []
-    finally:
-        run("ip", "link", "del", "host0")
+    assert run("sh", "-ec", documents.section(TITLE)[0]) == "", "the subnet is free"
+    file.write_text(with_host())
+    stack.apply(file)
+    assert " 2 received" in pings(check=True)
+    assert stack.json("plan", str(file))["warnings"] == []
+    assert [view for view in stack.json("doctor") if view["check"] == "addresses"] == []
 
 
 def test_down_does_not_cut_the_host_off(stack: Stack, tmp_path: Path) -> None:

@@ -17,8 +17,9 @@ from vswitchctl.diagnostics.verification.sample import SampledPacket, choose_sam
 from vswitchctl.diagnostics.verification.verdicts import Verdict, explain_verdict
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.document.placement import HOME, placement
-from vswitchctl.model.topology import Namespace, Topology, split_end
+from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.model.views.verify import DifferenceView, ProbeView
 from vswitchctl.topology.queries.traffic_classes import ICMP, ICMPV6, Traffic
 
@@ -38,7 +39,7 @@ def probe_differences(
     """
     topology = implied.topology
     senders, receivers = (
-        [endpoint for endpoint in endpoints if isinstance(topology.nodes[split_end(endpoint)[0]], Namespace)]
+        [endpoint for endpoint in endpoints if has_own_namespace(topology.nodes[split_end(endpoint)[0]])]
         for endpoints in (sources, targets)
     )
     absent = _namespaces_elsewhere(topology)
@@ -85,7 +86,7 @@ def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
 
     Raise UserError if none of the namespaces is on this host.
     """
-    namespaces = {name for name, node in topology.nodes.items() if isinstance(node, Namespace)}
+    namespaces = {name for name, node in topology.nodes.items() if has_own_namespace(node)}
     absent = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
     if absent and absent == namespaces:
         raise UserError(

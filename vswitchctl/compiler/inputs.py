@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from vswitchctl.compiler.cache import Cache, Step, Value, step
+from vswitchctl.compiler.host_subnets import overlapping_addresses
 from vswitchctl.model.document.node_index import NodeIndex, index_nodes
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
@@ -161,13 +162,16 @@ def device_facts(
     uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
     names = {device for node in uplinks for device in node.interfaces}
     shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}
+    in_the_way = overlapping_addresses(local, devices)
     return Facts(
         host=host,
         system_datapath=system_datapath,
         linux_bridges=linux_bridges & set(linux_bridge_devices(layout.nodes).values()),
         devices={
-            name: devices[name]._replace(up=True, addresses=frozenset(), given=frozenset())
-            for name in shared & devices.keys()
+            name: devices[name]._replace(
+                up=True, addresses=in_the_way.get(name, frozenset()), given=frozenset()
+            )
+            for name in (shared & devices.keys()) | in_the_way.keys()
         },
         moved=moved & names,
         used={device: use for device, use in uses.items() if device in names},

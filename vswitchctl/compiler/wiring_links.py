@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import Items
+from vswitchctl.compiler.host_subnets import SUBNET_REMEDY, find_subnet_conflict
 from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
 from vswitchctl.compiler.wiring_uplinks import add_uplink
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.state.resources import (
     ROOT,
     Facts,
@@ -22,6 +25,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import (
     Bridge,
+    HostPort,
     Interface,
     Link,
     LinuxBridge,
@@ -89,7 +93,7 @@ def _namespace_link(
 ) -> _NamespaceLink | None:
     """Return the devices of a link between a namespace and a bridge, or None for any other link."""
     for (end, bridge), node, peer in ((link.ends, first, second), (link.ends[::-1], second, first)):
-        interface = node.interfaces.get(split_end(end)[1]) if isinstance(node, Namespace) else None
+        interface = node.interfaces.get(split_end(end)[1]) if has_own_namespace(node) else None
         if interface is not None and isinstance(peer, Bridge):
             owner, device = Owner(topology, f"links/{link_name(link)}"), device_name(topology, end, bridge)
             inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
@@ -124,6 +128,11 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
             return
     if any(_has_only_vlans(builder, end) for end in link.ends):
         return
+    for end in link.ends:
+        if conflict := find_subnet_conflict(builder.topology, end, builder.facts.devices):
+            builder.refuse(f"interfaces/{end}", owner, f"{conflict}; {SUBNET_REMEDY}")
+            builder.remarks[Owner(owner.topology, f"interfaces/{end}")] = builder.remarks[owner]
+            return
     kind = link_kind(builder.topology, link, builder.facts)
     if kind == "uplink":
         add_uplink(builder, link, owner)
@@ -180,4 +189,6 @@ def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
             master=master,
             tx_checksum=builder.tx_checksum or not leads_to_ovs,
         )
-    return _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
+    inside = _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
+    is_of_host = type(builder.topology.nodes[split_end(end)[0]]) is HostPort
+    return replace(inside, namespace=ROOT) if is_of_host else inside

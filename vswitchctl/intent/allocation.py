@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from ipaddress import ip_interface
 from itertools import chain
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -27,6 +28,7 @@ from vswitchctl.model.topology import (
     VLAN_MIN,
     VNI_MAX,
     VNI_MIN,
+    HostPort,
     LinuxBridge,
     Namespace,
     Node,
@@ -289,6 +291,11 @@ def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:
 def _node_resources(name: str, node: Node) -> Iterable[str]:
     if isinstance(node, Uplink):
         yield from (f"dev:{device}" for device in node.interfaces)
+    elif isinstance(node, HostPort):
+        yield from (f"dev:{device}" for device in node.interfaces)
+        # The host has one routing table, in which a subnet can lead to only one device.
+        addresses = (address for interface in node.interfaces.values() for address in interface.ip)
+        yield from dict.fromkeys(f"subnet:{ip_interface(address).network}" for address in addresses)
     elif isinstance(node, Namespace):
         yield f"netns:{name}"
     elif isinstance(node, Vm):

@@ -84,6 +84,8 @@ def _describe_resource(what: str) -> str:
         return f"the bridge that accepts OpenFlow connections at address {name}"
     if kind == "libvirt":
         return f"the libvirt network name '{name}'"
+    if kind == "subnet":
+        return f"the route to the subnet {name}"
     return f"network namespace '{name}'" if kind == "netns" else f"device '{name}'"
 
 
@@ -98,4 +100,6 @@ def _conflict_remedy(what: str, entity: str) -> str:
         return f"give {entity} another 'openflow' address"
     if what.startswith("libvirt:"):
         return f"give {entity} another libvirt network name with 'libvirt: NAME'"
+    if what.startswith("subnet:"):
+        return f"use another subnet or remove {entity}, because a host can have only one port in a subnet"
     return f"rename {entity}"

@@ -23,6 +23,7 @@ from vswitchctl.intent.tables import (
     CLAIM,
     CLAIMS,
     EXTRA_KEYS,
+    HOST_PORT,
     INTERFACE,
     NAMESPACE,
     NETWORK,
@@ -46,7 +47,9 @@ Key = tuple[str, int]
 
 NETWORKS = next(held.column for held in TOPOLOGY.holds if held.table is NETWORK)
 UPLINKS = next(held.column for held in TOPOLOGY.holds if held.table is UPLINK)
-ENDPOINT_NODES = tuple(held.column for held in TOPOLOGY.holds if held.table in (NAMESPACE, TUN, VM))
+ENDPOINT_NODES = tuple(
+    held.column for held in TOPOLOGY.holds if held.table in (NAMESPACE, TUN, HOST_PORT, VM)
+)
 ACLS = next(held.column for held in TOPOLOGY.holds if held.table is ACL)
 ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
 RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)

@@ -46,6 +46,7 @@ from vswitchctl.model.topology import (
     Expect,
     Group,
     Host,
+    HostPort,
     Interface,
     Lan,
     Link,
@@ -279,6 +280,14 @@ TUN = Table(
         ChildColumn("routes", "ordered", ROUTE, "routes"),
     ),
 )
+HOST_PORT = Table(
+    "Host_Port",
+    HostPort,
+    {"tenant": PLAIN, "standalone": UNLESS_TRUE, **_NODE_COLUMNS},
+    entity="nodes/{name}",
+    constant={"kind": "host-port"},
+    holds=(ChildColumn("interfaces", "named", INTERFACE, "interfaces"),),
+)
 VM = Table(
     "VM",
     Vm,
@@ -456,6 +465,7 @@ TOPOLOGY = Table(
         ChildColumn("nodes", "named", LINUX_BRIDGE, "linux_bridges"),
         ChildColumn("nodes", "named", NAMESPACE, "namespaces"),
         ChildColumn("nodes", "named", TUN, "tuns"),
+        ChildColumn("nodes", "named", HOST_PORT, "host_ports"),
         ChildColumn("nodes", "named", VM, "vms"),
         ChildColumn("nodes", "named", UPLINK, "uplinks"),
         ChildColumn("nodes", "named", OVERLAY, "overlays"),

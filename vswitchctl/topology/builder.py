@@ -71,6 +71,10 @@ class TopologyBuilder:
         """Add a namespace that forwards packets between a TUN device and the namespace's interfaces."""
         return self._add_to_section("nodes", name, keys, "tun")
 
+    def host_port(self, name: str, **keys: Any) -> Self:
+        """Add a node whose interfaces are devices of the host itself."""
+        return self._add_to_section("nodes", name, keys, "host-port")
+
     def vm(self, name: str, **keys: Any) -> Self:
         """Add a VM. The name of each interface of a VM is the interface's MAC address."""
         return self._add_to_section("nodes", name, keys, "vm")
@@ -89,7 +93,7 @@ class TopologyBuilder:
 
     def interface(self, node: str, name: str, **keys: Any) -> Self:
         """Add an interface to a namespace or VM that has already been added."""
-        namespace = self._namespace(node, f"interface '{name}'", ("namespace", "vm"))
+        namespace = self._namespace(node, f"interface '{name}'", ("namespace", "vm", "host-port"))
         if namespace is not None:
             interfaces = self._ensure_child(namespace, "interfaces", MarkedDict)
             self._add(interfaces, name, keys, ("nodes", node, "interfaces", name))

@@ -52,8 +52,8 @@ def plug_single_host(topology: Topology) -> ImportedTopology:
 def describe_separate_networks(hosts_by_bridge: Mapping[str, list[str]]) -> list[str]:
     """Return a note for each name that the Linux bridges of several hosts have."""
     return [
-        f"the bridge '{bridge}' of each of these hosts is imported as a network of its own, so its VMs cannot "
-        f"migrate with their rules: {', '.join(hosts)}"
+        f"the bridge '{bridge}' of each of these hosts is imported as a network of its own, so its VMs "
+        f"cannot migrate with their rules: {', '.join(hosts)}"
         for bridge, hosts in hosts_by_bridge.items()
         if len(hosts) > 1
     ]

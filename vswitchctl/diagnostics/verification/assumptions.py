@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
-from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, Uplink, Vm
+from vswitchctl.model.topology import EndpointNode, HostPort, LinuxBridge, Topology, Tun, Uplink, Vm
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 from vswitchctl.topology.queries.mirrors import list_declared_mirrors
 
@@ -100,6 +100,14 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
             "security apply between them: {}."
         ),
         [f"nodes/{name}" for name, node in nodes if type(node) is LinuxBridge],
+    )
+    yield (
+        "host-port",
+        (
+            "These nodes are ports of a host. Every process of that host can use them, and so can the "
+            "containers and VMs for which the host does NAT: {}."
+        ),
+        [f"nodes/{name}" for name, node in topology.nodes.items() if type(node) is HostPort],
     )
     yield (
         "mirror",

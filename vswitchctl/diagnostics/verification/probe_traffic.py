@@ -31,7 +31,8 @@ from vswitchctl.diagnostics.verification.reachability import Family, first_addre
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.frames import echo_request
-from vswitchctl.model.topology import Interface, Namespace, Topology, split_end
+from vswitchctl.model.document.nodes import has_own_namespace
+from vswitchctl.model.topology import Interface, Topology, split_end
 from vswitchctl.topology.queries.traffic_classes import (
     ECHO,
     ECHO_REPLY,
@@ -169,7 +170,7 @@ class _Exchange:
         for end in endpoints:
             node = split_end(end)[0]
             if (
-                isinstance(topology.nodes[node], Namespace)
+                has_own_namespace(topology.nodes[node])
                 and node not in absent
                 and (end in targets or any(request.source == end for request in self._requests))
             ):

@@ -20,7 +20,7 @@ class Contents:
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
     - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
-    - `everyones` has all global IP addresses of the host (root namespace only).
+    - `everyones` has the host's global IP addresses, except those of its host ports (root namespace only).
     - `given` is the subset of `everyones` that vswitchctl added.
     """
 
@@ -52,19 +52,19 @@ class Contents:
     def end(self, namespace: str, link: Link) -> VethEnd:
         """Return the current settings of a veth interface, such as its MTU, bridge and addresses.
 
-        For an interface in the root namespace, vswitchctl does not manage the MAC address and reports it as
-        None.
+        In the root namespace, vswitchctl manages the MAC address and the IP addresses only for a host port.
         """
+        is_endpoint = namespace != ROOT or link.is_host_side
         master = self.by_index.get(link.master)
         return VethEnd(
             namespace,
             link.name,
             link.mtu,
-            mac=link.mac if namespace != ROOT else None,
+            mac=link.mac if is_endpoint else None,
             # Ignore a master device that is not a Linux bridge, such as `ovs-system`.
             master=master.name if master is not None and master.kind == "bridge" else None,
-            # Omit IP addresses in the root namespace, because `host_addresses.py` manages them.
-            addresses=frozenset() if namespace == ROOT else self.addresses.get(link.index, frozenset()),
+            # The addresses of a shared NIC are omitted, because `host_addresses.py` manages them.
+            addresses=self.addresses.get(link.index, frozenset()) if is_endpoint else frozenset(),
             tx_checksum=link.index not in self.unchecksummed,
         )
 

@@ -61,7 +61,7 @@ class HostFilters:
         self._cached.clear()
         self._last_verified = None
 
-    def prepare(self, filters: Mapping[int, HostFilter]) -> None:
+    def prepare(self, filters: Mapping[int, IngressFilter]) -> None:
         """Add tc ingress filters to devices that are about to come up or leave a bridge.
 
         `filters` maps each ifindex to the desired filter. An existing filter that hides all frames is not

@@ -26,7 +26,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
-from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, Redirect
+from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses, Redirect
 
 PRIORITY, HANDLE = 1, 0x76
 """The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle."""
@@ -109,7 +109,7 @@ def set_filter(index: int, program: bytes) -> bytes:
 def set_kind(index: int, kind: IngressFilter) -> bytes:
     """Return the request that adds one of the filters that protect the host, or atomically replaces it."""
     if not isinstance(kind, Redirect):
-        return set_filter(index, PROGRAMS[kind])
+        return set_filter(index, kind.program if isinstance(kind, OwnAddresses) else PROGRAMS[kind])
     # The verdict also holds after the target has been deleted, so the frames never reach the host.
     parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, TCA_EGRESS_REDIR, kind.ifindex))
     action = attribute(TCA_ACT_KIND, b"mirred\0") + attribute(TCA_ACT_OPTIONS | NLA_F_NESTED, parameters)
@@ -134,8 +134,8 @@ def read_filters(channel: Channel, index: int) -> IngressFilters:
     # The kernel lists tc filters in the order in which they run.
     # Skip dump entries with the handle 0, because they are headers and not filters.
     filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
-    kinds = [_KINDS.get(_our_program(body)) or _our_redirect(body) for body in filters]
-    ours = next(filter(None, kinds), None)
+    kinds = [_our_kind(body) for body in filters]
+    ours = next((kind for kind in kinds if kind is not None), None)
     return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
 
 
@@ -169,6 +169,11 @@ def _filter(index: int) -> bytes:
 def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
     header = HEADER.pack(HEADER.size + QDISC.size, rtnl.RTM_GETTFILTER, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
     return channel.dump_by(header + QDISC.pack(0, index, 0, hook, 0))
+
+
+def _our_kind(body: bytes) -> IngressFilter | None:
+    program = _our_program(body)
+    return _KINDS.get(program) or (OwnAddresses(program) if program else _our_redirect(body))
 
 
 def _our_options(body: bytes) -> Mapping[int, bytes]:

@@ -53,6 +53,9 @@ therefore contains the half-configured devices.
 The group DOOMED is used only in tests.
 """
 
+HOST_SIDE = 0x76000004
+"""The interface group of the devices of `host-port` nodes, which have addresses in the root namespace."""
+
 ANY_NSID = 0xFFFFFFFF
 """The special namespace ID NETNSA_NSID_NOT_ASSIGNED (linux/net_namespace.h).
 

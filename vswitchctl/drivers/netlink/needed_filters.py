@@ -12,8 +12,15 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
 from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.own_addresses import own_addresses_program
 from vswitchctl.drivers.netlink.parse import TAP, Link
-from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter, IngressFilter, Redirect
+from vswitchctl.model.state.host_protection import (
+    ForeignDevices,
+    HostFilter,
+    IngressFilter,
+    OwnAddresses,
+    Redirect,
+)
 from vswitchctl.model.state.resources import Owner
 
 KERNEL_DATAPATH: Final = "openvswitch"
@@ -48,6 +55,9 @@ def needed_filters(
                 if is_idle
                 else NeededFilter(link, None, None)
             )
+        elif link.is_host_side:
+            program = own_addresses_program(root.addresses.get(link.index, ()))
+            yield NeededFilter(link, owner, OwnAddresses(program))
         elif link.index in detours:
             yield NeededFilter(link, link.marked, detours[link.index])
         elif link.kind == TAP:

@@ -22,6 +22,7 @@ from vswitchctl.drivers.netlink.message import (
     ANY_NSID,
     ATTRIBUTE,
     HEADER,
+    HOST_SIDE,
     IFA,
     IFLA,
     IFLA_BR_MCAST_SNOOPING,
@@ -146,6 +147,11 @@ class Link:
         This property works for veth, bridge, TUN and TAP devices.
         """
         return self.owner or (self.tap_mark[0] if self.tap_mark is not None else None)
+
+    @property
+    def is_host_side(self) -> bool:
+        """Check whether this is the device of a `host-port` node."""
+        return self.group == HOST_SIDE and self.owner is not None
 
     @property
     def unfinished(self) -> bool:

@@ -50,10 +50,11 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
     has_tun = namespace != ROOT and any(link.tun and link.marked for link in by_index.values())
     is_root = namespace == ROOT
     address_dump = channel.dump(rtnl.RTM_GETADDR) if ends or has_tun or is_root else []
+    host_sides = {link.index for link in ends if link.is_host_side}
     global_addresses = [
         address
         for address in map(parse_address, address_dump)
-        if is_root and address.scope == RT_SCOPE_UNIVERSE
+        if is_root and address.scope == RT_SCOPE_UNIVERSE and address.index not in host_sides
     ]
     # vswitchctl recognizes the IP addresses that it added by the attribute IFA_PROTO.
     # Linux before 5.18 lacks IFA_PROTO, so vswitchctl treats all of the host's addresses as unmanaged there.

@@ -22,6 +22,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
+from vswitchctl.drivers.netlink.own_addresses import own_addresses_program
 from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, describe_creation_error, plan_placement
 from vswitchctl.drivers.netlink.reader import LocatedLink
@@ -29,7 +30,7 @@ from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.model.state.changes import Change, Kind
-from vswitchctl.model.state.host_protection import HostFilter
+from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses
 from vswitchctl.model.state.resources import (
     ROOT,
     LinuxBridgeSpec,
@@ -194,7 +195,7 @@ class Writer(Work):
                 self._set_checksum(change, end)
         self.done(len(changes))
 
-    def _end_filters(self, changes: Sequence[Change]) -> Iterator[tuple[str, HostFilter]]:
+    def _end_filters(self, changes: Sequence[Change]) -> Iterator[tuple[str, IngressFilter]]:
         """Yield each host-side veth interface that needs a tc ingress filter, together with the filter.
 
         The filters keep tenant traffic away from the host's IP stack. An interface needs no filter once it
@@ -207,10 +208,12 @@ class Writer(Work):
                 end.link.name for end in reused if end.namespace == ROOT and is_kernel_port(root, end.link)
             }
             for end in () if is_host_port(change.owner) else _ends(change):
-                if end.namespace == ROOT and end.name not in ports:
+                if end.is_host_side:
+                    yield end.name, OwnAddresses(own_addresses_program(end.addresses))
+                elif end.namespace == ROOT and end.name not in ports:
                     yield end.name, HostFilter.LINK_LOCAL if end.master else HostFilter.ALL
 
-    def _protect(self, filters: Mapping[str, HostFilter]) -> None:
+    def _protect(self, filters: Mapping[str, IngressFilter]) -> None:
         """Install the tc ingress filters that protect the host's IP stack, before new devices come up."""
         by_index = {}
         for name, kind in filters.items():
@@ -290,7 +293,7 @@ class Writer(Work):
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
             master=0 if before is not None and before.master and master is None else master,
-            group=0,
+            group=message.HOST_SIDE if end.is_host_side else 0,
         )
         batch.add(change, attributes)
         current_addresses = before.addresses if before is not None else frozenset[str]()

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from vswitchctl.model.document.spellings import ONE_OR_MANY
 from vswitchctl.model.topology import (
     EndpointNode,
+    HostPort,
     InterfaceAddress,
     Link,
     Namespace,
@@ -23,7 +24,7 @@ class NodeDocument(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    node: Annotated[Namespace | Tun | Vm, Field(discriminator="kind")]
+    node: Annotated[Namespace | Tun | HostPort | Vm, Field(discriminator="kind")]
     links: Annotated[tuple[Link, ...], ONE_OR_MANY] | None = Field(
         None,
         description=(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Final, Literal, TypeGuard, get_args
+from typing import Annotated, ClassVar, Final, Literal, TypeGuard, get_args
 
 from pydantic import (
     AfterValidator,
@@ -241,6 +241,33 @@ class Tun(Namespace):
     )
 
 
+class HostPort(Namespace):
+    """A `host-port` node connects the host itself to networks, so that you can reach their endpoints.
+
+    Each interface is a device of the host. Unless an interface has ACLs of its own, endpoints cannot open
+    connections to it.
+    """
+
+    kind: Literal["host-port"] = key(since="0.9.0", description="The kind of the node.")  # type: ignore[assignment]
+    resolve_names: StrictBool = key(
+        True,
+        since="0.9.0",
+        description=(
+            "If true, systemd-resolved sends the host's queries for the DNS domain of each connected network "
+            "to that network's DNS service. Default: true."
+        ),
+    )
+    # The routes of the host belong to its administrator, so these keys of a namespace do not exist here.
+    routes: ClassVar[tuple[Route, ...]] = ()  # type: ignore[misc]
+    default_route: ClassVar[bool] = False  # type: ignore[misc]
+    movable: ClassVar[bool] = False  # type: ignore[misc]
+
+
+def has_own_namespace(node: object) -> TypeGuard[Namespace]:
+    """Check whether a node's devices are in a network namespace that has the name of the node."""
+    return isinstance(node, Namespace) and type(node) is not HostPort
+
+
 EndpointNode = Namespace | Vm
 """The node types that have interfaces for sending and receiving traffic: namespaces and VMs."""
 
@@ -439,7 +466,8 @@ Spanning = Overlay | Lan
 """The node types that span several hosts: overlays and physical LANs."""
 
 Node = Annotated[
-    Bridge | LinuxBridge | Namespace | Tun | Vm | Uplink | Overlay | Lan, Field(discriminator="kind")
+    Bridge | LinuxBridge | Namespace | Tun | HostPort | Vm | Uplink | Overlay | Lan,
+    Field(discriminator="kind"),
 ]
 
 NODE_KINDS: Final[Mapping[str, type[BaseModel]]] = {

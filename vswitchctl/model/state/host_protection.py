@@ -26,7 +26,13 @@ class Redirect(NamedTuple):
     ifindex: int
 
 
-IngressFilter = HostFilter | Redirect
+class OwnAddresses(NamedTuple):
+    """The ingress filter of a host port, which accepts only the packets for the port's own addresses."""
+
+    program: bytes
+
+
+IngressFilter = HostFilter | Redirect | OwnAddresses
 
 
 def hides_all(kind: IngressFilter | None) -> bool:

@@ -115,6 +115,11 @@ class VethEnd:
     addresses: frozenset[str] = frozenset()
     tx_checksum: bool = True
 
+    @property
+    def is_host_side(self) -> bool:
+        """Check whether this is the device of a `host-port` node, which the host's own IP stack uses."""
+        return self.namespace == ROOT and bool(self.addresses)
+
 
 @dataclass(frozen=True, slots=True)
 class VethSpec:

@@ -22,7 +22,8 @@ class MapNode(View):
     topology: str
     name: str
     kind: str = Field(
-        description="The kind of the node: bridge, linux-bridge, namespace, vm, tun, uplink, overlay or lan."
+        description="The kind of the node: bridge, linux-bridge, namespace, vm, tun, host-port, uplink, "
+        "overlay or lan."
     )
     host: str = Field(
         "",

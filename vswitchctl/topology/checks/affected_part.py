@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from pydantic import BaseModel
 
 from vswitchctl.model.document.used_keys import endpoint_references
-from vswitchctl.model.topology import Bridge, Link, Namespace, Node, Topology, Vm
+from vswitchctl.model.topology import Bridge, HostPort, Link, Namespace, Node, Topology, Vm
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
 from vswitchctl.topology.queries.dhcp import host_name
 from vswitchctl.topology.queries.mirrors import find_nodes_for_mirror_checks
@@ -143,7 +143,8 @@ def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, link
         if end in peers:
             attachments.append((interface.network, peers[end]))
     is_ordinary = (
-        len(attachments) == len(links) == len(node.interfaces)
+        type(node) is not HostPort  # The subnets of all host ports are compared with each other.
+        and len(attachments) == len(links) == len(node.interfaces)
         and all(type(topology.nodes.get(peer)) is Bridge for _, peer in attachments)
         and all(map(_has_only_ordinary_keys, (node, *node.interfaces.values(), *links)))
     )

@@ -279,7 +279,7 @@ def _format_link_end(name: str, node: Any, interface: Any, port: str) -> str:
     - the port name of the graph edge
     - the node itself, if the node has exactly one interface
     """
-    is_endpoint = isinstance(node, MarkedDict) and node.get("kind") in ("namespace", "tun", "vm")
+    is_endpoint = isinstance(node, MarkedDict) and node.get("kind") in ("namespace", "tun", "host-port", "vm")
     interfaces = node.get("interfaces") if is_endpoint else None
     if not isinstance(interfaces, MarkedDict):
         return name

@@ -10,6 +10,7 @@ from vswitchctl.topology.loading.marked_data import MarkedDict
 from vswitchctl.topology.short_forms.bridge_keys import expand_bridge_keys, take_bridge_keys
 from vswitchctl.topology.short_forms.expansion import Expansion
 from vswitchctl.topology.short_forms.host_bridges import expand_host_bridges
+from vswitchctl.topology.short_forms.host_port_acl import imply_host_port_acl
 from vswitchctl.topology.short_forms.name_lists import expand_name_lists
 from vswitchctl.topology.short_forms.single_tenant import imply_tenant
 from vswitchctl.topology.short_forms.size import check_size
@@ -26,6 +27,7 @@ def expand(data: MarkedDict, *, partial: bool = False) -> Expansion:
     expansion = Expansion(data)
     expand_name_lists(expansion)
     imply_tenant(expansion, partial=partial)
+    imply_host_port_acl(expansion, partial=partial)
     keys = take_bridge_keys(expansion)
     host_bridges = expand_host_bridges(expansion, keys)
     expand_bridge_keys(expansion, keys, host_bridges.resolve_in_part if partial else host_bridges.resolve)

@@ -16,7 +16,7 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path
 from vswitchctl.topology.similar_names import suggest_name
 
 MAX_NAME_LENGTH: Final = 63
-ENDPOINT_KINDS: Final = ("namespace", "tun", "vm")
+ENDPOINT_KINDS: Final = ("namespace", "tun", "host-port", "vm")
 
 _NAME: Final = re.compile(NAME)
 

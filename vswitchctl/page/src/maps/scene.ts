@@ -69,6 +69,7 @@ const KIND_NAMES: Record<string, string> = {
   vm: "VM",
   lan: "physical LAN",
   tun: "TUN device",
+  "host-port": "host port",
   "linux-bridge": "Linux bridge",
   outside: "outside network",
 };

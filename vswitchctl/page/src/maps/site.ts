@@ -41,7 +41,7 @@ export interface Site {
 
 export const IN_SYNC = "in-sync";
 
-const ENDPOINT_KINDS = new Set(["vm", "namespace", "tun"]);
+const ENDPOINT_KINDS = new Set(["vm", "namespace", "tun", "host-port"]);
 
 export function isEndpoint(node: SiteNode): boolean {
   return ENDPOINT_KINDS.has(node.kind);

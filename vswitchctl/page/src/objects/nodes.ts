@@ -14,6 +14,7 @@ const KIND_TITLES: Record<string, string> = {
   domain: "VM",
   lan: "LAN",
   tun: "TUN device",
+  "host-port": "host port",
   "linux-bridge": "Linux bridge",
   acl: "ACL",
   portgroup: "Port group",
@@ -56,7 +57,7 @@ export function nodeIdOf(subject: { topology: string; entity: string }): string 
 }
 
 export function isEndpoint(node: MapNode): boolean {
-  return ["vm", "namespace", "tun"].includes(node.kind);
+  return ["vm", "namespace", "tun", "host-port"].includes(node.kind);
 }
 
 export const nodes = computed(() => (networkMap.data.value?.nodes ?? []).toSorted(byName));

@@ -19,7 +19,7 @@ _HOST_ROLES: Final = frozenset(
 NETWORK: Final = "access network"
 """The name of an edge attribute. Its value is the network that hosts on the link should join."""
 
-_ENDPOINTS: Final = ("namespace", "tun", "vm")
+_ENDPOINTS: Final = ("namespace", "tun", "host-port", "vm")
 
 
 def has_host_role(attributes: MarkedDict) -> bool:

@@ -1,0 +1,43 @@
+"""Keep a host port out of the subnets that the host uses, because its route would cut the host off."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from ipaddress import ip_interface
+
+from vswitchctl.model.state.resources import Device
+from vswitchctl.model.topology import HostPort, Topology, split_end
+
+SUBNET_REMEDY = "use another subnet for the network, or remove the host port"
+
+
+def overlapping_addresses(topology: Topology, devices: Mapping[str, Device]) -> dict[str, frozenset[str]]:
+    """Return those addresses of the host's devices whose subnets overlap the subnet of a host port."""
+    ports = [node for node in topology.nodes.values() if type(node) is HostPort]
+    wanted = [address for node in ports for interface in node.interfaces.values() for address in interface.ip]
+    found = {name: _overlapping(device.addresses, wanted) for name, device in devices.items() if wanted}
+    return {name: addresses for name, addresses in found.items() if addresses}
+
+
+def find_subnet_conflict(topology: Topology, end: str, devices: Mapping[str, Device]) -> str:
+    """Return the reason why the host must not get the interface `end` of a host port, or ''."""
+    interface = topology.interface(end)
+    if interface is None or type(topology.nodes[split_end(end)[0]]) is not HostPort:
+        return ""
+    for name, device in sorted(devices.items()):
+        if addresses := _overlapping(device.addresses, interface.ip):
+            return (
+                f"the host cannot have a port in network '{interface.network}', because its device '{name}' "
+                f"already has the address {min(addresses)} in that subnet"
+            )
+    return ""
+
+
+def _overlapping(addresses: Iterable[str], others: Iterable[str]) -> frozenset[str]:
+    subnets = [ip_interface(other).network for other in others]
+    return frozenset(
+        address
+        for address in addresses
+        for own in (ip_interface(address).network,)
+        if any(own.version == subnet.version and own.overlaps(subnet) for subnet in subnets)
+    )

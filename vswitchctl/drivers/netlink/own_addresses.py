@@ -1,0 +1,80 @@
+"""Build the tc filter that lets the host receive only the packets for the addresses of a host port.
+
+Linux accepts a packet for any of its addresses on any device, and routes the other packets if forwarding is
+on. It also takes routes from router advertisements. Without this filter, an ACL that opens one port would
+therefore open it on every address of the host, and on every machine that the host can reach.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv4Address, IPv6Address, ip_interface
+
+from vswitchctl.drivers.netlink import classic_bpf as bpf
+from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
+from vswitchctl.drivers.netlink.ingress_filter import TC_ACT_SHOT, TC_ACT_UNSPEC
+
+# These offsets count from the start of the Ethernet header (RFC 791 and RFC 8200).
+ETHER_TYPE, IPV4_DESTINATION, IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_DESTINATION = 12, 30, 20, 22, 38
+IPV6_PAYLOAD_LENGTH, ICMPV6_TYPE = 18, 54
+
+ARP, IPV4, IPV6, ICMPV6 = 0x0806, 0x0800, 0x86DD, 58
+NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT = 135, 136
+LINK_LOCAL_FIRST, LINK_LOCAL_LAST, LINK_MULTICAST = 0xFE80, 0xFEBF, 0xFF02
+
+
+def own_addresses_program(addresses: Iterable[str]) -> bytes:
+    """Return the BPF program that accepts ARP, neighbour discovery and the packets for these addresses."""
+    own = [ip_interface(address).ip for address in sorted(addresses)]
+    return bpf.assemble(
+        [
+            # A program that reads past the end of a frame returns 0, which means "accept" to tc. Such a
+            # frame is shorter than its IP header says, so the kernel drops it later.
+            Instruction(bpf.LOAD_HALF, ETHER_TYPE),
+            Instruction(bpf.IF_EQUAL, ARP, then="accept"),
+            Instruction(bpf.IF_EQUAL, IPV6, then="ipv6"),
+            Instruction(bpf.IF_EQUAL, IPV4, otherwise="drop"),
+            *_accept(IPV4_DESTINATION, [address for address in own if address.version == 4]),
+            Instruction(bpf.RETURN, TC_ACT_SHOT),
+            "ipv6",
+            # Router advertisements and redirects count only if their source is link-local (RFC 4861,
+            # sections 6.1.2 and 8.1), so this test also stops those behind extension headers.
+            Instruction(bpf.LOAD_HALF, IPV6_SOURCE),
+            Instruction(bpf.IF_GREATER, LINK_LOCAL_LAST, then="global"),
+            Instruction(bpf.IF_GREATER, LINK_LOCAL_FIRST - 1, then="neighbours"),
+            "global",
+            *_accept(IPV6_DESTINATION, [address for address in own if address.version == 6]),
+            "neighbours",
+            Instruction(bpf.LOAD_BYTE, IPV6_NEXT_HEADER),
+            Instruction(bpf.IF_EQUAL, ICMPV6, otherwise="drop"),
+            Instruction(bpf.LOAD_HALF, IPV6_PAYLOAD_LENGTH),
+            Instruction(bpf.IF_EQUAL, 0, then="drop"),
+            Instruction(bpf.LOAD_BYTE, ICMPV6_TYPE),
+            Instruction(bpf.IF_EQUAL, NEIGHBOUR_SOLICITATION, then="on link"),
+            Instruction(bpf.IF_EQUAL, NEIGHBOUR_ADVERTISEMENT, otherwise="drop"),
+            # Linux would route such a message if it had another machine's address as its destination.
+            "on link",
+            Instruction(bpf.LOAD_HALF, IPV6_DESTINATION),
+            Instruction(bpf.IF_EQUAL, LINK_LOCAL_FIRST, then="accept"),
+            Instruction(bpf.IF_EQUAL, LINK_MULTICAST, then="accept"),
+            *_accept(IPV6_DESTINATION, [address for address in own if address.version == 6], "again"),
+            "drop",
+            Instruction(bpf.RETURN, TC_ACT_SHOT),
+            "accept",
+            Instruction(bpf.RETURN, TC_ACT_UNSPEC),
+        ]
+    )
+
+
+def _accept(offset: int, addresses: Iterable[IPv4Address | IPv6Address], label: str = "") -> Iterator[Line]:
+    """Yield the instructions that accept a packet if it has one of the addresses at the offset."""
+    for address in addresses:
+        words, next_address = (
+            [word for (word,) in struct.iter_unpack("!I", address.packed)],
+            f"not {address} {label}",
+        )
+        for number, word in enumerate(words, 1):
+            yield Instruction(bpf.LOAD_WORD, offset + 4 * (number - 1))
+            yield Instruction(bpf.IF_EQUAL, word, "accept" if number == len(words) else "", next_address)
+        yield next_address

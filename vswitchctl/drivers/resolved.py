@@ -1,0 +1,63 @@
+"""Set the DNS servers of one device in systemd-resolved. See resolvectl(1)."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from vswitchctl.errors import ApplyError
+from vswitchctl.time_scale import scaled
+
+SOCKET: Final = Path("/run/systemd/resolve/io.systemd.Resolve")
+TIMEOUT: Final = 10
+
+
+class LinkDns(NamedTuple):
+    """The servers that receive the queries for one domain. Without servers, a device gets no queries."""
+
+    servers: tuple[str, ...]
+    domain: str
+
+
+def is_running() -> bool:
+    return SOCKET.exists()
+
+
+def find_index(device: str) -> int | None:
+    """Return the ifindex of a device, or None if the device does not exist."""
+    try:
+        return socket.if_nametoindex(device)
+    except OSError:
+        return None
+
+
+def set_link_dns(index: int, dns: LinkDns) -> None:
+    """Send the queries for one domain, and no others, through a device. Raises ApplyError.
+
+    The domain is not a search domain, and LLMNR and mDNS are off, so an endpoint cannot claim a short name
+    that the host uses for another machine.
+    """
+    for setting, *values in (
+        ("default-route", "false"),
+        ("llmnr", "no"),
+        ("mdns", "no"),
+        ("domain", f"~{dns.domain}" if dns.servers else ""),
+        ("dns", *(dns.servers or ("",))),
+    ):
+        command = ["resolvectl", setting, str(index), *values]
+        try:
+            done = subprocess.run(
+                command, capture_output=True, text=True, timeout=scaled(TIMEOUT), check=False
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise _failure(str(error)) from error
+        if done.returncode:
+            raise _failure(done.stderr.strip())
+
+
+def _failure(cause: str) -> ApplyError:
+    return ApplyError(
+        f"the host cannot resolve the names of this network, because resolvectl has failed: {cause}"
+    )

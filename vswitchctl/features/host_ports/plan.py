@@ -1,0 +1,18 @@
+"""Refuse a host port whose route would take traffic from another device of the host."""
+
+from __future__ import annotations
+
+from vswitchctl.compiler.host_subnets import SUBNET_REMEDY, find_subnet_conflict
+from vswitchctl.errors import Conflict
+from vswitchctl.model.topology import HostPort
+from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
+
+
+def refuse_used_subnets(check: HostCheck) -> None:
+    for name, node in check.topology.nodes.items():
+        for device in node.interfaces if type(node) is HostPort else ():
+            if conflict := find_subnet_conflict(check.topology, f"{name}:{device}", check.facts.devices):
+                raise Conflict(f"interfaces/{name}:{device}: {conflict}", SUBNET_REMEDY)
+
+
+HOOKS = PlanHooks(refuse_on_host=refuse_used_subnets)
