@@ -24,6 +24,7 @@ routers:
 
 nodes:
   rack: {kind: lan, hosts: all, interface: eno1, trunk: {web: 101, db: 102, wan: 104}}
+  admin: {kind: host-port, bridge: br-hv1, interfaces: {web0: {network: web, ip: 10.1.0.2/24}}}
   pg: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: db, ip: 10.2.0.13/24}}}
 
 acls:

@@ -45,6 +45,12 @@ from tests.support.installed.site import (
     source_address,
 )
 from tests.support.installed.sockets import assert_echoes, connect, open_socket
+from tests.support.installed.used_host_steps import (
+    adopt_the_vm_of_br0,
+    open_the_firewalls,
+    put_the_hosts_to_use,
+    reach_a_vm_from_its_host,
+)
 from tests.support.installed.web_ui_steps import load_the_web_ui
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 from tests.support.waiting import until
@@ -240,6 +246,7 @@ def reboot_a_host(site: Site) -> None:
     resolve_names(site)
     route_over_the_trunk(site)
     reach_the_outside(site)
+    reach_a_vm_from_its_host(site)
 
 
 def migrate_back_to_the_rebooted_host(site: Site) -> None:
@@ -276,14 +283,18 @@ def find_nothing_left(site: Site) -> None:
 
 
 STEPS = (
+    put_the_hosts_to_use,
     install_the_package,
+    open_the_firewalls,
     form_the_cluster,
     let_libvirt_listen,
+    adopt_the_vm_of_br0,
     write_a_first_file,
     apply_the_file,
     create_two_vms,
     read_the_leases,
     resolve_names,
+    reach_a_vm_from_its_host,
     route_over_the_trunk,
     reach_the_outside,
     reach_a_neighbour_on_the_outside_lan,

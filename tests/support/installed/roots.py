@@ -36,6 +36,8 @@ class Role:
 
     name: str
     packages: tuple[str, ...]
+    setup: str = ""
+    """Commands that run after the packages are installed."""
 
 
 PLAIN_HOST = Role("host", ("busybox",))
@@ -44,7 +46,13 @@ HYPERVISOR = Role(
     (
         *("busybox", "ethtool", "openssl", "dbus", "bird2"),
         *("libvirt-daemon-system", "libvirt-clients", "qemu-system-x86", "virtinst"),
+        *("ufw", "firewalld", "network-manager", "systemd-resolved", "libnss-resolve"),
     ),
+    # A test starts these services on the hosts that need them.
+    setup="""
+        systemctl disable firewalld NetworkManager systemd-resolved
+        if [ -L /etc/resolv.conf ]; then rm /etc/resolv.conf; fi
+    """,
 )
 
 
@@ -92,7 +100,7 @@ def _installation_script(role: Role, package: Path) -> str:
 echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/unsafe-io
 apt-get -q update
 apt-get -q satisfy -y --no-install-recommends {shlex.quote(declared_dependencies(package))}
-{APT_INSTALL} {" ".join(role.packages)}
+{APT_INSTALL} {" ".join(role.packages)}{role.setup}
 {MAKE_BOOTABLE}
 # Without package lists, apt starts faster and cannot try to download anything.
 apt-get clean
