@@ -16,7 +16,13 @@ from typing import Final
 
 from vswitchctl.daemon import launch
 from vswitchctl.daemon.service import UNIT, call_systemctl, is_managed_by_systemd
-from vswitchctl.daemon.system_files import DEFAULTS, SYSTEM_FILES, UPDATE_ETC, ship_files
+from vswitchctl.daemon.system_files import (
+    DEFAULTS,
+    SYSTEM_FILES,
+    UPDATE_ETC,
+    is_needed_by_firewalld,
+    ship_files,
+)
 from vswitchctl.distribution import TC, install_remedy, locate_program
 from vswitchctl.drivers.boot_records import BOOT_UNIT, BootRecords
 from vswitchctl.drivers.libvirt.hooks import read_hook_state
@@ -88,8 +94,8 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
     report("files")
     if units := [path.name for file in SYSTEM_FILES if _is_present_unit(path := Path(file.path))]:
         call_systemctl("disable", *units)
-    for edited_file in _delete_files():
-        tell(f"Kept {edited_file}, because it was edited on this host.")
+    for kept_file, reason in _delete_files():
+        tell(f"Kept {kept_file}, because {reason}.")
     call_systemctl("daemon-reload")
     tell(f"Deleted the systemd units, the libvirt hooks and the link {LINK}.")
 
@@ -166,14 +172,16 @@ def _install_files(command: Path, tell: launch.Report) -> None:
         _run_checked(restorecon, "-i", "-R", "/etc/libvirt/hooks", *(file.path for file in SYSTEM_FILES))
 
 
-def _delete_files() -> Iterator[str]:
-    """Delete the system files, and yield the paths of those that stay because they were edited."""
+def _delete_files() -> Iterator[tuple[str, str]]:
+    """Delete the system files, and yield the path of each file that stays, with the reason."""
     # The record also lists the files that only an earlier release has installed.
     for line in CHECKSUMS.read_text().splitlines() if CHECKSUMS.exists() else ():
         checksum, path = line.split(maxsplit=1)
         file = Path(path)
         if file.is_symlink() or (file.exists() and _checksum(file) != checksum):
-            yield path
+            yield path, "it was edited on this host"
+        elif is_needed_by_firewalld(file):
+            yield path, "a rule of firewalld uses it"
         else:
             file.unlink(missing_ok=True)
     CHECKSUMS.unlink(missing_ok=True)

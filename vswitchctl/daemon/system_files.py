@@ -19,6 +19,8 @@ DEFAULTS: Final = "/usr/share/vswitchctl/defaults"
 
 UPDATE_ETC: Final = "/usr/lib/vswitchctl/update-etc"
 
+FIREWALLD: Final = "/etc/firewalld"
+
 
 @dataclass(frozen=True, slots=True)
 class SystemFile:
@@ -49,7 +51,23 @@ SYSTEM_FILES: Final = (
     SystemFile("host-network", "/etc/vswitchctl/host-network", 0o755),
     SystemFile("vswitchctl-host-network.service", "/etc/systemd/system/vswitchctl-host-network.service"),
     *(SystemFile("etc/libvirt-hook", hook, 0o755) for hook in HOOKS),
+    SystemFile("firewall/ufw-profile", "/etc/ufw/applications.d/vswitchctl"),
+    *(
+        SystemFile(f"firewall/{name}.xml", f"{FIREWALLD}/services/{name}.xml")
+        for name in ("vswitchctl", "vswitchctl-api")
+    ),
 )
+
+
+def is_needed_by_firewalld(file: Path) -> bool:
+    """Check whether a file is a service that a zone or a policy of firewalld names.
+
+    firewalld refuses its whole configuration if such a service is missing, so the file must stay after an
+    uninstallation. scripts/debian/postrm has the same test.
+    """
+    users = (user for kind in ("zones", "policies") for user in Path(FIREWALLD, kind).glob("*.xml"))
+    is_service = file.parent == Path(FIREWALLD, "services")
+    return is_service and any(f'service name="{file.stem}"'.encode() in user.read_bytes() for user in users)
 
 
 def ship_files(root: Path) -> None:

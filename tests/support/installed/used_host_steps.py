@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.support.documents import block
 from tests.support.installed.hypervisors import configure_nic
+from tests.support.installed.network_manager import ignore_veth_devices_except
 from tests.support.installed.rack import MANAGEMENT_NIC
 from tests.support.installed.site import ECHO_PORT, Site
 from tests.support.installed.sockets import assert_echoes, connect
@@ -19,14 +20,15 @@ def put_the_hosts_to_use(site: Site) -> None:
     filter_bridges = "sysctl -w net.bridge.bridge-nf-call-iptables=1"  # Docker does this.
     site.hv1.run(f"{filter_bridges}; ufw --force enable; systemctl enable --now systemd-resolved")
 
-    # A host has no udev, so NetworkManager must be given the list of its devices.
-    unmanaged = f"[keyfile]\nunmanaged-devices=*,except:interface-name:{MANAGEMENT_NIC}\n"
-    site.hv2.write("/etc/NetworkManager/conf.d/devices.conf", unmanaged)
     site.hv2.run(f"""
         {filter_bridges}
         systemctl disable --now systemd-networkd.socket systemd-networkd
         ip address flush dev {MANAGEMENT_NIC}
-        systemctl enable --now firewalld NetworkManager
+        systemctl enable firewalld NetworkManager
+        systemctl start firewalld
+    """)
+    ignore_veth_devices_except(site.hv2, MANAGEMENT_NIC)
+    site.hv2.run(f"""
         nmcli connection add type ethernet ifname {MANAGEMENT_NIC} con-name management \\
             ipv4.method manual ipv4.addresses {site.addresses[site.hv2]}/24 ipv6.method disabled
         nmcli connection up management

@@ -44,7 +44,7 @@ def check_interfaces(subject: Subject) -> Iterator[Issue]:
 
 
 def check_inbound_rules(subject: Subject) -> Iterator[Issue]:
-    """Check that the ACLs of each interface filter inbound packets, which they do only if they have a rule."""
+    """Check that the ACLs of each interface have an inbound rule, without which they allow everything."""
     acls = subject.topology.acls
     for _, _, interface, path in _interfaces(subject):
         directions = {rule.direction for name in interface.acls for rule in acls.get(name, ())}
