@@ -68,7 +68,7 @@ def test_the_host_reaches_an_endpoint_and_is_not_reached(stack, apply):
     with listen(HOST, "0.0.0.0", 8001), pytest.raises(TimeoutError):
         connect(WEB1, "10.1.0.9", 8001, 2).close()
     assert "default" not in run("ip", "-6", "route"), "the network's router advertisements are ignored"
-    assert "nothing to do" in apply(TOPOLOGY, "plan").stdout.lower()
+    assert apply(TOPOLOGY, "plan").stdout == "Plan: 0 to add, 0 to change, 0 to remove\n"
     stack.cli("verify", "t")
     assert not [finding for finding in stack.json("doctor") if "host0" in finding["found"]]
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from vswitchctl.diagnostics.health.causes import FIREWALL
 from vswitchctl.model.views.doctor import Area, FindingView
 from vswitchctl.model.views.health import Health, HealthView, PartKind
 
@@ -39,23 +40,28 @@ def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
     views_by_kind: dict[PartKind, list[HealthView]] = defaultdict(list)
     for view in views:
         views_by_kind[view.kind].append(view)
+        if view.cause.startswith(FIREWALL):
+            yield _describe_fault("paths", "firewall", view)
     for kind, (area, check) in CHECKS.items():
         parts = views_by_kind[kind]
         faults = [part for part in parts if part.is_fault]
-        for fault in faults:
-            yield FindingView(
-                area=area,
-                check=check,
-                level="error" if fault.health is Health.DOWN else "warning",
-                found=fault.reason,
-                remedy=fault.remedy,
-                topology=fault.topology,
-                entity=fault.entity,
-                source=fault.source,
-                cause=fault.cause,
-            )
+        yield from (_describe_fault(area, check, fault) for fault in faults)
         if parts and not faults:
             yield FindingView(area=area, check=check, level="ok", found=_summarize_health(parts))
+
+
+def _describe_fault(area: Area, check: str, fault: HealthView) -> FindingView:
+    return FindingView(
+        area=area,
+        check=check,
+        level="error" if fault.health is Health.DOWN else "warning",
+        found=fault.reason,
+        remedy=fault.remedy,
+        topology=fault.topology,
+        entity=fault.entity,
+        source=fault.source,
+        cause=fault.cause,
+    )
 
 
 def _summarize_health(parts: list[HealthView]) -> str:

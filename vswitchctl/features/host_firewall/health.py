@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_network
 
+from vswitchctl.diagnostics.health.causes import FIREWALL
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import find_dropped_versions
@@ -71,7 +72,7 @@ def _describe_fault(host: str, bridge: str, owner: Owner, versions: list[int]) -
             f"{bridge}"
         ),
         remedy=remedy,
-        cause=f"firewall:{host}:{bridge}",
+        cause=f"{FIREWALL}{host}:{bridge}",
     )
 
 
