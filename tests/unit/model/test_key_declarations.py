@@ -39,9 +39,15 @@ class FutureTopology(Topology):
 
 
 def keys_without_release(root: Model, record: str) -> Iterator[str]:
-    """Yield the keys that a recorded release lacks, unless they or an outer key declare a later release."""
+    """Yield the keys that a recorded release lacks, unless they declare a later release.
+
+    An outer key can declare the release instead, and so can the `kind` that selects the model.
+    """
     promises, models = promises_up_to(record), [root]
     for model in models:
+        kind = declared_keys(model).get("kind")
+        if kind and kind.options.since and parse_version(kind.options.since.version) > RECORDS[record]:
+            continue
         for name, declared in declared_keys(model).items():
             since = None if declared.options.since_if else declared.options.since
             if Promise("file", model.__name__, f"key {name}") in promises:
