@@ -42,7 +42,7 @@ def _find_exits(topology: Topology) -> dict[str, set[str]]:
             for network in filter(None, (node.network, *node.trunk)):
                 exits.setdefault(network, set()).update(node.interfaces)
         elif type(node) is LinuxBridge and node.external:
-            exits.setdefault(node.network, set()).add(name)
+            exits.setdefault(node.network, set()).add(node.device or name)
     return exits
 
 
