@@ -34,6 +34,8 @@ SETTLE_SECONDS = 0.5
 A new switch or interface has no limit during this delay. The checks of the kernel's table continue.
 """
 
+_REFUSALS = UserError, ApplyError, OSError
+
 
 class ZoneLimiter(Worker, Watcher):
     """A thread-safe worker that updates the conntrack limits periodically and after switch changes.
@@ -53,8 +55,7 @@ class ZoneLimiter(Worker, Watcher):
         self._find_owners = Latest(find_zone_owners, HostZones.inputs)
         self._owners: Mapping[int, Holder] = {}
         self._has_switch_changed = False
-        self._settled = time.monotonic() + SETTLE_SECONDS
-        self._due = math.inf
+        self._settled = self._due = time.monotonic() + SETTLE_SECONDS
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the reconcile pass has changed anything."""
@@ -70,7 +71,7 @@ class ZoneLimiter(Worker, Watcher):
         super().close()
         self._find_datapaths()
         for datapath in self._bridges:
-            with self._reporting_refusals(datapath, VswitchctlError):
+            with self._reporting_refusals(datapath, (VswitchctlError, OSError)):
                 self._sharing[datapath].leave(self._read_owners())
 
     def _look(self) -> float:
@@ -80,8 +81,8 @@ class ZoneLimiter(Worker, Watcher):
         """
         now = time.monotonic()
         if now >= self._settled:
-            owners, self._settled = self._read_owners(), math.inf
-            if self._has_switch_changed or owners != self._owners or self._due == math.inf:
+            self._settled = math.inf
+            if self._has_switch_changed or self._read_owners() != self._owners:
                 self._has_switch_changed, self._due = False, now
         if now >= self._due or not (pause := self._check()):
             self._update()
@@ -116,11 +117,13 @@ class ZoneLimiter(Worker, Watcher):
         self._due = time.monotonic() + UPDATE_INTERVAL
 
     @contextmanager
-    def _reporting_refusals(self, datapath: str, *other_errors: type[Exception]) -> Iterator[None]:
+    def _reporting_refusals(
+        self, datapath: str, errors: tuple[type[Exception], ...] = _REFUSALS
+    ) -> Iterator[None]:
         """Log an error of a datapath once, until an update of that datapath has succeeded."""
         try:
             yield
-        except (UserError, ApplyError, OSError, *other_errors) as error:
+        except errors as error:
             if datapath not in self._failing_datapaths and self._mode != "off":
                 LOG.warning(
                     (
