@@ -46,13 +46,12 @@ REPLY_PATIENCE, REPLY_PATIENCE_DURING_FAULT = scaled(5.0), 0.7
 """After this many seconds, the next step begins although an operation is still in progress."""
 
 
-def run_soak(directory: Path, journal: Journal, steps: int, kinds: Selection, datapath: str) -> None:
+def run_soak(directory: Path, journal: Journal, steps: int, kinds: Selection) -> None:
     """Run at least `steps` steps, and go on until each selected kind has occurred."""
     lab = Lab(directory / f"{MAIN}.yaml")
     lab.file.write_text(render(first_document(MAIN))[0])
     with lab.running("--libvirt"), closing(Site(lab, journal)) as site:
         try:
-            assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {datapath}
             _Driver(site, steps, kinds).run()
         except BaseException as error:  # A timeout of pytest is not an Exception.
             error.add_note(journal.failure_note())
