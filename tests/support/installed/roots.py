@@ -47,6 +47,8 @@ HYPERVISOR = Role(
         *("busybox", "ethtool", "openssl", "dbus", "bird2"),
         *("libvirt-daemon-system", "libvirt-clients", "qemu-system-x86", "virtinst"),
         *("ufw", "firewalld", "network-manager", "systemd-resolved", "libnss-resolve"),
+        # apt can download nothing more once systemd-resolved has replaced /etc/resolv.conf.
+        *("systemd-sysv", "iputils-ping", "procps"),
     ),
     # A test starts these services on the hosts that need them.
     setup="""
