@@ -11,6 +11,7 @@ from tests.support.waiting import until
 def export_sflow_samples(site: Site) -> None:
     """Follow docs/how-to/export-sflow.md. Both hosts of a connection send samples to a collector on hv2."""
     address, web1 = site.addresses[site.hv2], site.leases[site.web1]
+    site.hv2.run("firewall-cmd --add-port=6343/udp")
     expected = {
         Sample(site.addresses[host], DATABASE_ADDRESS, web1, HTTP_PORT, 1) for host in (site.hv1, site.hv3)
     }
