@@ -162,7 +162,7 @@ def test_an_entity_that_moves_to_another_line_has_its_former_one_in_the_generati
 
 def test_summaries() -> None:
     form = form_of(rich(), SOURCES)
-    assert summary({}, form) == "3 networks, 11 nodes, 4 links"
+    assert summary({}, form) == "3 networks, 13 nodes, 4 links"
     assert summary(form, form_of(rich(nodes=dict(reversed(RICH["nodes"].items()))), {})) == "order changed"
     nodes = {**RICH["nodes"], "n1": {"kind": "bridge"}, "n2": {"kind": "bridge"}}
     del nodes["vpn"]

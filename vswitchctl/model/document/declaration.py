@@ -73,7 +73,8 @@ def key(
         **field_arguments: The arguments for pydantic's `Field`, such as `description`, `ge` and `le`.
     """
     release = Release(since) if isinstance(since, str) else since
-    if release is not None and release.needed_to_read and since_if is None:
+    is_optional = default is not ... or "default_factory" in field_arguments
+    if release is not None and release.needed_to_read and since_if is None and is_optional:
         # Omit unused new keys when saving a topology, so that older daemons can still read it.
         unused = field_arguments["default_factory"]() if "default_factory" in field_arguments else default
         field_arguments["exclude_if"] = lambda value: value == unused
