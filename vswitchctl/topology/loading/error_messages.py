@@ -204,14 +204,11 @@ def _explain_invalid_choice(details: ErrorDetails) -> ErrorExplanation:
 
 
 def _explain_unknown_kind(details: ErrorDetails) -> ErrorExplanation:
-    tag = details["input"].get("kind")
+    tag, all_kinds = details["input"].get("kind"), f"the kinds are {', '.join(NODE_KINDS)}"
     if not isinstance(tag, str):
-        return (
-            f"the value of 'kind' must be a string, but found {kind_of(tag)}",
-            f"the kinds are {', '.join(NODE_KINDS)}",
-            ("kind",),
-        )
-    return f"unknown kind {shown(tag)}", suggest_name(tag, tuple(NODE_KINDS), "the kinds are"), ("kind",)
+        return f"the value of 'kind' must be a string, but found {kind_of(tag)}", all_kinds, ("kind",)
+    similar = "host-port" if tag == "host" else nearest(tag, NODE_KINDS)
+    return f"unknown kind {shown(tag)}", f"did you mean '{similar}'?" if similar else all_kinds, ("kind",)
 
 
 def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
