@@ -15,6 +15,7 @@ from tests.support.promises.promise_list import COMPAT, read_releases
 from tests.support.waiting import until
 from vswitchctl.daemon.host_name import settle_name
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema, transact
+from vswitchctl.errors import UserError
 from vswitchctl.intent.restore import Restore
 from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
@@ -147,6 +148,13 @@ def test_a_vm_that_has_lost_its_reservation_displaces_no_other_vm(old, fresh, fi
     fresh.join("hv1", *sorted(range(ADDRESSES), key=lambda number: nic(number).name != loser))
 
     assert fresh.addresses().items() >= {**old.addresses(), loser: ""}.items()
+
+
+@pytest.mark.parametrize("kept_bytes", [100, -100])
+def test_a_truncated_backup_is_refused(old, file, kept_bytes):
+    file.write_bytes(old.backup(file).read_bytes()[:kept_bytes])
+    with pytest.raises(UserError, match=f"cannot read the backup {file}"):
+        old.restore(file)
 
 
 def test_a_restore_leaves_the_rows_and_locks_of_running_vms_alone(old, file):

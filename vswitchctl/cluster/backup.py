@@ -10,6 +10,8 @@ import json
 import shutil
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
@@ -99,7 +101,8 @@ class DatabaseMaintenance:
                 f"the file {path} is not a backup of the intent database",
                 "use a file that 'vswitchctl db backup' created",
             )
-        version, served_version = run_tool("db-version", str(path)).strip(), schema["version"]
+        with _reading_backup(path):
+            version, served_version = run_tool("db-version", str(path)).strip(), schema["version"]
         if parse_version(version) > parse_version(served_version):
             raise UserError(
                 (
@@ -112,5 +115,18 @@ class DatabaseMaintenance:
             copy, schema_path = Path(directory) / "copy.db", Path(directory) / "served.ovsschema"
             shutil.copyfile(path, copy)
             schema_path.write_text(json.dumps(schema), encoding="utf-8")
-            run_tool("convert", str(copy), str(schema_path))
+            with _reading_backup(path):
+                run_tool("convert", str(copy), str(schema_path))
             return read_file(copy, schema)
+
+
+@contextmanager
+def _reading_backup(path: Path) -> Iterator[None]:
+    """Blame the backup for an error of ovsdb-tool, whose own remedy is meant for the running database."""
+    try:
+        yield
+    except UserError as error:
+        raise UserError(
+            f"cannot read the backup {path}: {error.message}",
+            "check that the file is an intact copy of a backup, and that the disk is not full",
+        ) from error
