@@ -98,12 +98,11 @@ def test_a_subnet_that_the_host_uses_gets_no_port(apply):
         assert "host0" not in run("ip", "link")
 
 
-def test_the_port_yields_to_an_address_that_the_host_gets_later(stack, apply):
+def test_the_port_yields_to_an_address_that_the_host_gets_later(apply):
     assert apply(TOPOLOGY).returncode == 0
     with host_device("10.1.0.200/24"):
-        stack.kill_daemon()
-        stack.cli("up")
-        until(lambda: "host0" not in run("ip", "link"), "the port is withdrawn")
+        until(lambda: "host0" not in run("ip", "link"), "the port is withdrawn", 20)
+    until(lambda: "host0" in run("ip", "link"), "the port is back", 20)
 
 
 def test_two_topologies_cannot_give_the_host_the_same_subnet(apply):

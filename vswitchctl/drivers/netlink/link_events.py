@@ -90,8 +90,8 @@ def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bo
     # On vswitchctl's devices, ignore addresses that the kernel manages itself, such as link-local addresses.
     if link is not None and link.marked is not None:
         return address.protocol in (None, ROUTE_PROTOCOL)
-    has_tunnels = link is not None and (link.promiscuous or link.index in contents.given)
-    return has_tunnels and _changes_addresses(contents, kind, address)
+    # An address of the host can be a tunnel endpoint, or be in the way of a host port.
+    return link is not None and _changes_addresses(contents, kind, address)
 
 
 def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:

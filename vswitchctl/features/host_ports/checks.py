@@ -76,6 +76,22 @@ def check_devices(subject: Subject) -> Iterator[Issue]:
             yield Issue(path, f"{user} already uses the device '{device}'", "choose another name")
 
 
+def check_nat_targets(subject: Subject) -> Iterator[Issue]:
+    """Refuse NAT to a host port, because the host would send its replies along its own default route."""
+    nodes = subject.topology.nodes
+    for name, router in subject.topology.routers.items():
+        targets: list[tuple[Path, str]] = [(("floating", key), to) for key, to in router.floating.items()]
+        targets += [
+            (("forwards", number), to) for number, forward in enumerate(router.forwards) for to in forward.to
+        ]
+        for path, target in targets:
+            if type(nodes.get(node := target.partition(":")[0])) is HostPort:
+                message = (
+                    f"the host port '{node}' cannot be a NAT target, because it has no route to the outside"
+                )
+                yield Issue(("routers", name, *path), message, "reach the host at one of its own addresses")
+
+
 def check_subnets(subject: Subject) -> Iterator[Issue]:
     """Check that the route to each subnet takes no traffic from another host port or from the tunnels."""
     interfaces = list(_interfaces(subject))
@@ -98,4 +114,6 @@ def check_subnets(subject: Subject) -> Iterator[Issue]:
         earlier += [(hosts.get(name), f"{name}:{device}", subnet) for subnet in subnets]
 
 
-HOOKS = CheckHooks(layout=(check_interfaces, check_devices, check_subnets), policy=(check_inbound_rules,))
+HOOKS = CheckHooks(
+    layout=(check_interfaces, check_devices, check_subnets, check_nat_targets), policy=(check_inbound_rules,)
+)

@@ -45,6 +45,12 @@ def test_an_acl_without_inbound_rules_is_refused_because_it_would_allow_everythi
     assert any("needs an ACL with an inbound rule" in str(finding) for finding in loaded.findings)
 
 
+@pytest.mark.parametrize("nat", ["floating: {192.0.2.9: host}", "forwards: [{port: 22, to: 'host:2222'}]"])
+def test_a_host_port_is_no_nat_target(nat):
+    loaded = load(PORT, more=f"routers: {{r: {{networks: [web], outside: mgmt, nat: 192.0.2.8, {nat}}}}}")
+    assert any("cannot be a NAT target" in str(finding) for finding in loaded.findings)
+
+
 def test_older_hosts_must_be_upgraded_first():
     assert "0.9.0" in {release.version for release in required_releases(load(PORT).require())}
 
