@@ -162,16 +162,17 @@ def device_facts(
     uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
     names = {device for node in uplinks for device in node.interfaces}
     shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}
+    bridges = linux_bridges & set(linux_bridge_devices(layout.nodes).values())
     in_the_way = overlapping_addresses(local, devices)
     return Facts(
         host=host,
         system_datapath=system_datapath,
-        linux_bridges=linux_bridges & set(linux_bridge_devices(layout.nodes).values()),
+        linux_bridges=bridges,
         devices={
             name: devices[name]._replace(
                 up=True, addresses=in_the_way.get(name, frozenset()), given=frozenset()
             )
-            for name in (shared & devices.keys()) | in_the_way.keys()
+            for name in ((shared | bridges) & devices.keys()) | in_the_way.keys()
         },
         moved=moved & names,
         used={device: use for device, use in uses.items() if device in names},

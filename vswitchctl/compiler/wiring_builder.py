@@ -155,7 +155,9 @@ class WiringBuilder:
         for name in (end, other):
             node = self.topology.nodes[name]
             if isinstance(node, LinuxBridge):
-                return self.mtus[node.network]
+                # A Linux bridge takes the lowest MTU of its ports, so a link must not reduce the host's MTU.
+                device = self.facts.devices.get(node.device or name) if node.external else None
+                return max(self.mtus[node.network], device.mtu if device else 0)
         return self.trunk_mtu
 
     def device_name(self, end: str, other: str) -> str:

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from ipaddress import ip_network
 from typing import Any
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
-from vswitchctl.model.topology import Lan, Network, Topology, Vm, device_name
+from vswitchctl.model.topology import Lan, LinuxBridge, Network, Topology, Vm, device_name
 from vswitchctl.vms.import_lans import choose_unused_name
-from vswitchctl.vms.import_linux_bridges import ImportedTopology, bridged_nics, describe_separate_networks
+from vswitchctl.vms.import_linux_bridges import ImportedTopology, bridged_nics
 
 
 def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> ImportedTopology:
@@ -22,7 +23,7 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
     By default, applying the result changes nothing on the hosts. Pass `plug=True` to add bridges that connect
     the VMs to their physical LANs and to their Linux bridges.
     """
-    site = _SiteBuilder(plug)
+    site = _SiteBuilder(plug, {bridge for part in parts.values() for bridge in bridged_nics(part).values()})
     for host, part in parts.items():
         site.lans_of(host, part)
     for host, part in parts.items():
@@ -38,7 +39,7 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
             "links": site.links,
         }
     )
-    return ImportedTopology(topology, (*site.notes, *describe_separate_networks(site.hosts_by_bridge)))
+    return ImportedTopology(topology, tuple(site.notes))
 
 
 @dataclass
@@ -62,6 +63,7 @@ class _SiteBuilder:
     """
 
     plug: bool
+    used_bridges: Collection[str]
     networks: dict[str, Any] = field(default_factory=dict)
     nodes: dict[str, Any] = field(default_factory=dict)
     links: list[Any] = field(default_factory=list)
@@ -69,7 +71,7 @@ class _SiteBuilder:
     lans: list[_PhysicalLan] = field(default_factory=list)
     on_lan: dict[tuple[str, str], str] = field(default_factory=dict)
     nics: dict[str, str] = field(default_factory=dict)
-    hosts_by_bridge: dict[str, list[str]] = field(default_factory=dict)
+    bridge_networks: dict[tuple[str, tuple[str, ...]], str] = field(default_factory=dict)
 
     def lans_of(self, host: str, part: Topology) -> None:
         """Assign each uplink of a host to a physical LAN, and each VLAN of the uplink to a network."""
@@ -104,7 +106,14 @@ class _SiteBuilder:
             if wanted not in self.networks
             else choose_unused_name(f"{wanted}-{host}", self.networks)
         )
+        taken = [
+            ip_network(text) for network in self.networks.values() for text in network.get("subnets", ())
+        ]
         self.networks[name] = imported.model_dump(mode="json", exclude_defaults=True)
+        # The subnets of one tenant must not overlap, but each host may have its own 192.168.122.0/24.
+        own = list(map(ip_network, imported.subnets))
+        if any(one.version == other.version and one.overlaps(other) for one in own for other in taken):
+            del self.networks[name]["subnets"]
         return name
 
     def lan_nodes(self) -> dict[str, Any]:
@@ -139,26 +148,36 @@ class _SiteBuilder:
 
     def host(self, host: str, part: Topology) -> None:
         """Add the VMs of a host to the merged topology."""
-        if self.plug and (bridged_nics(part) or any(host in lan.interfaces for lan in self.lans)):
+        local_networks = self._link_linux_bridges(host, part) if self.plug else {}
+        if self.plug and (local_networks or any(host in lan.interfaces for lan in self.lans)):
             self.nodes[_host_bridge_name(host)] = {"kind": "bridge", "host": host}
         bridges = {end: peer for link in part.links for end, peer in link.ways}
-        local_networks: dict[str, str] = {}
         for name, node in part.nodes.items():
             if isinstance(node, Vm):
                 self._add_vm(host, name, node, part, bridges, local_networks)
 
-    def _link_linux_bridge(self, host: str, device: str, network: str) -> None:
-        """Declare a Linux bridge of a host, and link it to the host's new bridge."""
-        name = choose_unused_name(f"{device}-{host}", self.nodes)
-        self.nodes[name] = {
-            "kind": "linux-bridge",
-            "host": host,
-            "network": network,
-            "external": True,
-            "device": device,
-        }
-        self.links.append({"ends": [name, _host_bridge_name(host)]})
-        self.hosts_by_bridge.setdefault(device, []).append(host)
+    def _link_linux_bridges(self, host: str, part: Topology) -> dict[str, str]:
+        """Link the Linux bridges of a host to its new bridge, and return their networks by imported name.
+
+        Bridges with the same name and subnets share a network, because libvirt puts a migrating VM into the
+        bridge of the same name.
+        """
+        networks = {}
+        for device, node in part.nodes.items():
+            if not isinstance(node, LinuxBridge) or device not in self.used_bridges:
+                continue
+            if (host, node.network) in self.on_lan:
+                continue
+            imported = part.networks[node.network]
+            key = device, imported.subnets
+            if key not in self.bridge_networks:
+                self.bridge_networks[key] = self._network(node.network, imported, host)
+            networks[node.network] = self.bridge_networks[key]
+            name = choose_unused_name(f"{device}-{host}", self.nodes)
+            settings = {"host": host, "network": networks[node.network], "external": True, "device": device}
+            self.nodes[name] = {"kind": "linux-bridge", **settings}
+            self.links.append({"ends": [name, _host_bridge_name(host)]})
+        return networks
 
     def _add_vm(
         self,
@@ -187,8 +206,6 @@ class _SiteBuilder:
                 if interface.network not in local:
                     imported = part.networks[interface.network]
                     local[interface.network] = self._network(f"{interface.network}-{host}", imported, host)
-                    if is_plugged:
-                        self._link_linux_bridge(host, bridge, local[interface.network])
                 network = local[interface.network]
             if is_plugged:
                 self.links.append({"ends": [f"{key}:{mac}", _host_bridge_name(host)]})

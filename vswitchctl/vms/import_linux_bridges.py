@@ -6,7 +6,6 @@ DHCP server and their path to the physical network.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from vswitchctl.model.topology import LinuxBridge, Topology
@@ -47,13 +46,3 @@ def plug_single_host(topology: Topology) -> ImportedTopology:
     document["nodes"] = {bridge: {"kind": "bridge"}, **document["nodes"]}
     document["links"] = [{"ends": [end, bridge]} for end in (*dict.fromkeys(nics.values()), *nics)]
     return ImportedTopology(Topology.model_validate(document), notes)
-
-
-def describe_separate_networks(hosts_by_bridge: Mapping[str, list[str]]) -> list[str]:
-    """Return a note for each name that the Linux bridges of several hosts have."""
-    return [
-        f"the bridge '{bridge}' of each of these hosts is imported as a network of its own, so its VMs "
-        f"cannot migrate with their rules: {', '.join(hosts)}"
-        for bridge, hosts in hosts_by_bridge.items()
-        if len(hosts) > 1
-    ]

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.resources import Device, Facts
 from vswitchctl.model.topology import Lan, Topology
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 from vswitchctl.topology.validate import validate
 from vswitchctl.vms.import_hosts import join_hosts
 from vswitchctl.vms.import_lans import with_lans
@@ -90,15 +94,60 @@ def test_a_machine_that_two_hosts_define_is_declared_once() -> None:
     assert "VM 'web' on host hv2 was not imported, because VM 'web' has the same MAC address" in notes
 
 
-def test_the_linux_bridges_of_several_hosts_are_linked_although_they_have_one_name() -> None:
-    parts = {"hv1": imported(1, "eno1", 101), "hv2": imported(2, "eno1", 101)}
-    topology, notes = join_hosts(parts, "site", plug=True)
+def with_libvirts_subnet(topology: Topology) -> Topology:
+    default = topology.networks["default"].model_copy(update={"subnets": ("192.168.122.0/24",)})
+    return topology.model_copy(update={"networks": {**topology.networks, "default": default}})
+
+
+def test_linux_bridges_with_one_name_share_a_network_so_that_their_vms_can_migrate() -> None:
+    parts = {f"hv{number}": with_libvirts_subnet(imported(number, "eno1", 101)) for number in (1, 2)}
+    assert problems(join_hosts(parts, "site").topology) == []
+    topology, _ = join_hosts(parts, "site", plug=True)
     assert problems(topology) == []
     bridge = topology.nodes["virbr0-hv2"]
-    assert (bridge.device, bridge.host, bridge.network) == ("virbr0", "hv2", "default-hv2")
+    assert (bridge.device, bridge.host, bridge.network) == ("virbr0", "hv2", "default")
     ends = {link.ends for link in topology.links}
     assert {("virbr0-hv2", "br-hv2"), ("web-hv2:52:54:00:00:02:02", "br-hv2")} < ends
-    assert "bridge 'virbr0' of each of these hosts is imported as a network of its own" in notes[-1]
+    assert find_destination_hosts(topology, "web") == {"hv1", "hv2"}
+
+
+TWO_HOSTS = """
+name: t
+hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}
+networks: {lan: {}, other: {}}
+nodes:
+  br-1: {kind: bridge, host: hv1}
+  br-2: {kind: bridge, host: hv2}
+  one: {kind: linux-bridge, host: hv1, bridge: br-1, external: true, device: br0, network: lan}
+  two: {kind: linux-bridge, host: hv2, bridge: br-2, external: true, device: br0, network: %s}
+  web: {kind: vm, domain: web, bridge: br-1, interfaces: {"52:54:00:00:00:01": {network: lan}}}
+"""
+TUNNEL = "links: [{ends: [br-1, br-2]}]"
+
+
+def test_a_vm_cannot_migrate_away_from_its_only_external_bridge() -> None:
+    assert find_destination_hosts(load_text(TWO_HOSTS % "other", "t").require(), "web") == {"hv1"}
+    assert find_destination_hosts(load_text(TWO_HOSTS % "other" + TUNNEL, "t").require(), "web") == {
+        "hv1",
+        "hv2",
+    }
+
+
+def test_external_bridges_need_no_tunnel_and_a_tunnel_may_be_a_loop() -> None:
+    def warnings(text: str) -> str:
+        return " ".join(map(str, load_text(text, "t").findings))
+
+    assert "split" not in warnings(TWO_HOSTS % "lan") and "loop" not in warnings(TWO_HOSTS % "lan")
+    assert "this is a loop that floods the LAN" in warnings(TWO_HOSTS % "lan" + TUNNEL)
+
+
+def test_a_link_does_not_reduce_the_mtu_of_an_external_bridge() -> None:
+    text = TWO_HOSTS.replace("lan: {}", "lan: {mtu: 1400}") % "lan"
+    local = local_part(load_text(text, "t").require(), "hv1", "")
+    br0 = Device(tap=False, mac="", mtu=9000, up=True, addresses=frozenset())
+    wiring = compile_wiring(local, Facts(host="hv1", linux_bridges=frozenset({"br0"}), devices={"br0": br0}))
+    (pair,) = wiring.netlink.veths.values()
+    assert pair.a.mtu == pair.b.mtu == 9000
 
 
 def test_a_single_host_keeps_its_linux_bridges_behind_the_new_bridge() -> None:

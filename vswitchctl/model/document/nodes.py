@@ -140,6 +140,15 @@ def linux_bridge_devices(nodes: Mapping[str, object]) -> dict[str, str]:
     return {name: node.device or name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
 
 
+def external_bridges(nodes: Mapping[str, object], network: str) -> list[str]:
+    """Return the names of the external Linux bridges that carry a network."""
+    return [
+        name
+        for name, node in nodes.items()
+        if type(node) is LinuxBridge and node.external and node.network == network
+    ]
+
+
 class Namespace(Placed):
     """A namespace node is a Linux network namespace that belongs to one tenant.
 
@@ -256,6 +265,9 @@ class HostPort(Namespace):
             "If true, systemd-resolved sends the host's queries for the DNS domain of each connected network "
             "to that network's DNS service. Default: true."
         ),
+    )
+    interfaces: dict[Name, Interface] = key(
+        default_factory=dict, description="The devices that the host gets, by name. Default: none."
     )
     # The routes of the host belong to its administrator, so these keys of a namespace do not exist here.
     routes: ClassVar[tuple[Route, ...]] = ()  # type: ignore[misc]

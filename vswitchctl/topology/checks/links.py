@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from vswitchctl.model.document.nodes import external_bridges
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.topology import (
     Bridge,
@@ -280,12 +282,21 @@ def check_linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
 
 
 def check_networks_connected(subject: Subject) -> Iterator[Issue]:
-    """Warn about each network in which some endpoints have no path to each other."""
+    """Warn about each network in which some endpoints have no path to each other.
+
+    External Linux bridges may be connected outside the topology. Parts that all have one need no link, and a
+    link between them may close a loop.
+    """
     if subject.lacks("links") or subject.lacks("nodes") or subject.lacks("networks"):
         return
+    has_external = any(
+        type(node) is LinuxBridge and node.external for node in subject.topology.nodes.values()
+    )
     for name in subject.topology.networks:
         parts = subject.partitions(name)
-        if len(parts) > 1:
+        external = external_bridges(subject.topology.nodes, name) if has_external else []
+        yield from _check_external_loops(subject, name, [part.intersection(external) for part in parts])
+        if len(parts) > 1 and any(part.isdisjoint(external) for part in parts):
             listed = " | ".join(list_some(sorted(part)) for part in parts[:4])
             listed += f" | and {len(parts) - 4:,} more" if len(parts) > 4 else ""
             message = (
@@ -293,3 +304,18 @@ def check_networks_connected(subject: Subject) -> Iterator[Issue]:
             )
             remedy = "add links between bridges to connect the separate parts of the network"
             yield Issue(("networks", name), message, remedy, "warning")
+
+
+def _check_external_loops(subject: Subject, network: str, groups: list[frozenset[str]]) -> Iterator[Issue]:
+    """Warn if the links of the topology connect the external Linux bridges of several hosts."""
+    for bridges in groups:
+        if len(bridges) > 1 and len(set(map(placement(subject.topology).get, bridges))) > 1:
+            message = (
+                f"the topology connects these external Linux bridges of network '{network}': "
+                f"{list_some(sorted(bridges))}. If they are on the same physical LAN, this is a loop that "
+                "floods the LAN"
+            )
+            remedy = (
+                "in that case, remove the tunnels between their hosts, or give each bridge its own network"
+            )
+            yield Issue(("networks", network), message, remedy, "warning")

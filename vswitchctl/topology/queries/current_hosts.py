@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final, NamedTuple, cast
 
 from vswitchctl.memo import Latest
+from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
@@ -31,6 +32,8 @@ from vswitchctl.model.topology import (
     may_move,
     split_end,
 )
+from vswitchctl.topology.graph.partitions import Partitions
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.object_reuse import SectionReuse
 
 MAX_UNTRUSTED_NUMBER: Final = 1 << 62
@@ -198,11 +201,30 @@ class ReplacementBridges:
 def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
     """Return the hosts to which a node can migrate, including the node's current host.
 
-    A host qualifies if it has a suitable bridge for each link of the node.
+    A host qualifies if it has a suitable bridge for each link of the node. If an interface reaches an
+    external Linux bridge now, such as br0, it must also reach one from the new bridge.
     """
     stand_in = ReplacementBridges(topology)
-    switches = [switch for _, switch, _ in links_of(topology, node)]
-    return frozenset(host for host in topology.hosts if all(stand_in(switch, host) for switch in switches))
+    hosts = set(topology.hosts)
+    for end, switch, _ in links_of(topology, node):
+        exits = _find_switches_with_exit(topology, end)
+        hosts = {
+            host
+            for host in hosts
+            if (bridge := stand_in(switch, host)) and (switch not in exits or bridge in exits)
+        }
+    return frozenset(hosts)
+
+
+def _find_switches_with_exit(topology: Topology, end: str) -> set[str]:
+    """Return the Open vSwitch bridges on which an interface's network leads to an external Linux bridge."""
+    interface = topology.interface(end)
+    external = external_bridges(topology.nodes, interface.network) if interface else []
+    if interface is None or not external:
+        return set()
+    part = Partitions(topology, wires(topology)).part_of(interface.network)
+    parts = set(map(part, external))
+    return {name for name, node in topology.nodes.items() if type(node) is Bridge and part(name) in parts}
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
