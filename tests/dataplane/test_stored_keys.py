@@ -53,6 +53,14 @@ def test_a_write_repairs_damaged_json(server: IntentServer, connect: Open, text:
     assert database.read()["lab"].topology == lans("lab", "web")
 
 
+def test_the_keys_of_host_ports_and_external_bridges_are_stored(connect: Open) -> None:
+    nodes = dict(rich().nodes)
+    nodes["admin"] = nodes["admin"].model_copy(update={"resolve_names": False})
+    nodes["lan1"] = nodes["lan1"].model_copy(update={"device": "br0"})
+    connect().write(rich().model_copy(update={"nodes": nodes}), {})
+    assert connect().read()["rich"].topology.nodes == nodes
+
+
 def test_rows_of_schema_1_23_are_read_and_not_rewritten(tmp_path: Path) -> None:
     """`tests/compat` has recorded databases for the earlier schemas."""
     schema = json.loads(schema_path().read_text()) | {"version": "1.23.0"}

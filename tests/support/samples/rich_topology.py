@@ -40,7 +40,7 @@ RICH: dict[str, Any] = {
     "nodes": {
         "zz": {"kind": "bridge", "host": "hv2", "datapath": "netdev", "description": "comes first"},
         "lan0": {"kind": "linux-bridge", "network": "lan"},
-        "lan1": {"kind": "linux-bridge", "network": "lan", "external": True, "device": "br0"},
+        "lan1": {"kind": "linux-bridge", "network": "lan", "external": True},
         "web1": {
             "kind": "namespace",
             "tenant": "red",
@@ -82,7 +82,7 @@ RICH: dict[str, Any] = {
             "default_route": False,
             "movable": True,
         },
-        "admin": {"kind": "host-port", "tenant": "red", "resolve_names": False},
+        "admin": {"kind": "host-port", "tenant": "red"},
         "guest": {"kind": "vm", "tenant": "red", "domain": "gäst 1"},
         "wan0": {"kind": "uplink", "interface": "eth8", "network": "web"},
         "wan1": {
