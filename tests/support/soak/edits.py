@@ -174,8 +174,9 @@ def change_port_forward(document, generate):
         ]
         router["forwards"] = [one for one in router.get("forwards", ()) if int(one["port"]) != port]
         if generate.chance(0.8):
-            check, affinity = generate.rng.choice((None, "tcp")), generate.rng.choice(("none", "client"))
-            router["forwards"].append({"port": port, "to": targets, "check": check, "affinity": affinity})
+            check = generate.rng.choice((None, "tcp"))
+            affinity = generate.rng.choice(({}, {"affinity": "client"}))  # The API omits the default.
+            router["forwards"].append({"port": port, "to": targets, "check": check, **affinity})
 
 
 @edit(4)
