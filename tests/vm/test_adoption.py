@@ -42,6 +42,10 @@ def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare):
         assert host.master(host.tap("a1", A)) == ""
         assert_echoes(connection, "a segment that needs a checksum")
         assert host.links()[bridge]["address"] == mac
+        host.run("ip", "link", "set", host.tap("a1", A), "mtu", "1400")
+        assert host.succeeds("ping", "-c1", "-w5", "-Mdo", "-s1472", GUEST)
+        assert "larger than" not in stack.call("status").stdout
+        host.run("ip", "link", "set", host.tap("a1", A), "mtu", "1500")
 
         stack.kill_daemon()
         host.kill_libvirtd()

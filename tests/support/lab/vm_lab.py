@@ -47,7 +47,8 @@ class VmLab(Lab):
         """Define a VM that joins the network, and wait until the topology has the VM."""
         file = self.file.with_name(f"{name}.xml")
         # Without an MTU in the XML, the daemon would repair the fault of a TAP device with a wrong MTU.
-        nic = Nic(mac, "", "network", "web", offload=True, extra="<mtu size='1500'/>")
+        # Without offloads, the TAP device is a port as on the kernel datapath, so its MTU has an effect.
+        nic = Nic(mac, "", "network", "web", extra="<mtu size='1500'/>")
         file.write_text(domain(name, [nic], f"/run/{name}.console"))
         self.virsh("define", str(file))
         until(lambda: name in self._nodes(), f"{name} is in the topology")

@@ -202,8 +202,11 @@ class InterfaceObserver:
             judge_nic(part, domain.name, nic, domains.own_networks),
             _judge_port(part, evidence),
             self._judge_replies(part, nic, evidence),
-            judge_mtu(part, nic.device, evidence.mtus.get(nic.device)),
         ]
+        devices = evidence.snapshot.last_pass.desired.netlink
+        # The redirect of a checksum detour ignores the MTU of the TAP device.
+        if nic.device not in devices.taps or devices.taps[nic.device].owner.text not in devices.veths:
+            verdicts.append(judge_mtu(part, nic.device, evidence.mtus.get(nic.device)))
         return min(verdicts, key=lambda verdict: _SEVERITY_ORDER[verdict.health])
 
     def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
