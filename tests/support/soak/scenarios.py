@@ -254,6 +254,11 @@ def restart_daemon_without_database(site):
     host = site.hosts[site.rng.choice(site.newest(MAIN)[1]["hosts"][1:])]
     before = read_state(host)
     site.break_host(host, "mgmt")
+    # Until the election timer expires, a member's server would give the new daemon all topologies.
+    until(
+        lambda: not site.lab.succeeds(host.name, "vswitchctl", "db", "status"),
+        f"{host.name} has noticed that it is cut off",
+    )
     old_log = daemon_log(host)
     site.lab.run(host.name, "vswitchctl", "restart")
     until(
