@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from vswitchctl.model.state.domains import Vif
-from vswitchctl.model.state.resources import ROOT, Owner, VethEnd, VethSpec
+from vswitchctl.model.state.resources import ROOT, NetlinkState, Owner, VethEnd, VethSpec
 from vswitchctl.model.topology import device_name
 
 OFFLOAD_REMEDY = (
@@ -39,6 +39,11 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
     ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, tx_checksum=False)
     first, second = sorted(ends, key=lambda veth_end: veth_end.name)
     return Detour(port, VethSpec(owner, first, second))
+
+
+def find_detour(devices: NetlinkState, tap: str) -> VethSpec | None:
+    """Return the veth pair through which a TAP device reaches Open vSwitch, or None if it has no detour."""
+    return devices.veths.get(devices.taps[tap].owner.text) if tap in devices.taps else None
 
 
 def needs_detour(vif: Vif) -> bool:

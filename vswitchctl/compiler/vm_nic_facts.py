@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
+from vswitchctl.compiler.checksum_detour import find_detour
 from vswitchctl.model.state.bridge_port import ISOLATED
 from vswitchctl.model.state.domains import (
     BYPASS_REASONS,
@@ -275,14 +276,12 @@ class _NicLocator:
         return marked is not None and not self._master(device)
 
     def _detoured(self, device: str) -> bool:
-        """Check whether a TAP device reaches Open vSwitch through the veth pair of a checksum detour."""
-        owned = self._netlink.owned
-        return device in owned.taps and owned.taps[device].owner.text in owned.veths
+        return find_detour(self._netlink.owned, device) is not None
 
     def _detour_mtu(self, device: str) -> int:
         """Return the MTU of a TAP device's detour, which must not shrink while libvirt is silent, or 0."""
-        owned = self._netlink.owned
-        return owned.veths[owned.taps[device].owner.text].a.mtu if self._detoured(device) else 0
+        pair = find_detour(self._netlink.owned, device)
+        return 0 if pair is None else pair.a.mtu
 
     def _master(self, device: str) -> str:
         return _current_bridge(self._netlink, device)

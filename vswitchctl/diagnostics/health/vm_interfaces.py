@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from vswitchctl.compiler.checksum_detour import find_detour
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
@@ -203,9 +204,8 @@ class InterfaceObserver:
             _judge_port(part, evidence),
             self._judge_replies(part, nic, evidence),
         ]
-        devices = evidence.snapshot.last_pass.desired.netlink
         # The redirect of a checksum detour ignores the MTU of the TAP device.
-        if nic.device not in devices.taps or devices.taps[nic.device].owner.text not in devices.veths:
+        if find_detour(evidence.snapshot.last_pass.desired.netlink, nic.device) is None:
             verdicts.append(judge_mtu(part, nic.device, evidence.mtus.get(nic.device)))
         return min(verdicts, key=lambda verdict: _SEVERITY_ORDER[verdict.health])
 
