@@ -42,7 +42,7 @@ def install_remedy(package: Package) -> str:
     if family & {"debian", "ubuntu"}:
         return f"install {package.software} with 'apt install {package.debian}'"
     if package is OPEN_VSWITCH and family & {"rhel", "centos"}:
-        return "install Open vSwitch from the repository Fast Datapath of RHEL, or from that of CentOS NFV"
+        return "install Open vSwitch from RHEL's Fast Datapath repository or from the CentOS NFV repository"
     if family & {"fedora", "rhel", "centos"}:
         return f"install {package.software} with 'dnf install {package.fedora}'"
     return f"install {package.software} with your package manager"

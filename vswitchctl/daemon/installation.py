@@ -1,6 +1,6 @@
 """Set up a host for a vswitchctl that pip has installed, and undo that setup.
 
-The files and their paths are those of the Debian package, so that the package can later take them over.
+The Debian package installs the same files at the same paths, so it can later take them over.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Find out which firewall the host runs, and name the commands that let the traffic of vswitchctl through it.
 
-A firewall is recognised by the tables and chains that it has loaded, so one that is installed but turned off
-does not count. vswitchctl never changes these rules.
+A firewall counts only while it is turned on, because it is recognised by the tables and chains that it has
+loaded. vswitchctl never changes these rules.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 
 
 def running_firewalls() -> list[Firewall]:
-    """Return the programs that have loaded firewall rules. Those of iptables-legacy are not visible."""
+    """Return the programs that have loaded firewall rules. Rules in iptables-legacy are not visible."""
     found: list[Firewall] = []
     with suppress(OSError):  # The kernel has no nftables, or the caller is not root.
         if has_chain(NFPROTO_IPV4, "filter", "ufw-user-input"):

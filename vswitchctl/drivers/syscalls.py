@@ -55,7 +55,7 @@ def mount(source: str, target: str, kind: str = "none", options: str = "", *, fl
 def pidfd_open(pid: int) -> int:
     """Return a file descriptor that refers to a process. Raise ProcessLookupError if there is none.
 
-    A Python that was built with old kernel headers, such as that of conda-forge, lacks both pidfd functions.
+    Python lacks both pidfd functions if it was built with old kernel headers, as conda-forge's Python is.
     """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)

@@ -163,7 +163,7 @@ class MigrationJob:
     def _is_stuck(self) -> bool:
         """Return whether libvirt has accepted the abort, but still waits for the destination host.
 
-        The job cannot go on when the host replies, because qemuMigrationSrcRun first checks for an abort.
+        A late reply cannot resume the migration, because qemuMigrationSrcRun first checks for an abort.
         """
         if self._timed_out_at is None or self._progress.phase != "starting":
             return False

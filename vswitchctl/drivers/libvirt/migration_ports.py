@@ -85,7 +85,7 @@ def _memory_ports(transfer: str | None) -> tuple[str, range]:
 
 
 def _configured_range() -> range:
-    """Return this host's range of migration ports, because libvirt does not reveal that of another host."""
+    """Return this host's range of migration ports, because libvirt does not reveal a remote range."""
     try:
         text = QEMU_CONF.read_text(errors="replace")
     except OSError:

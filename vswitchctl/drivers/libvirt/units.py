@@ -8,7 +8,7 @@ from typing import Final
 ROOT: Final = Path("/")
 
 _SIGNS_OF_MODULAR_DAEMONS: Final = ("run/libvirt/virtqemud-sock", "etc/systemd/system/*.wants/virtqemud.*")
-"""virtqemud is running or enabled. Being installed is no sign, because Fedora can install both kinds."""
+"""These files exist if virtqemud is running or enabled. Fedora can have both kinds of daemons installed."""
 
 
 def restart_command() -> str:

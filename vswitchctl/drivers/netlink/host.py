@@ -20,7 +20,7 @@ class Contents:
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
     - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
-    - `everyones` has the host's global IP addresses, except those of its host ports (root namespace only).
+    - `everyones` has the global IP addresses in the root namespace. The devices of host ports are left out.
     - `given` is the subset of `everyones` that vswitchctl added.
     """
 
