@@ -27,12 +27,13 @@ SOURCE_DIRECTORIES = ("vswitchctl", "openflow_apps", "topologies")
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a git repository with the present source. Like the real one, it lacks the built web UI."""
+    """Return a git repository with the present source. Like the real one, it lacks the built files."""
     directory = tmp_path_factory.mktemp("repository")
     for name in SOURCES:
         shutil.copy(ROOT / name, directory)
+    built = shutil.ignore_patterns("__pycache__", "static", "manual_site")
     for name in SOURCE_DIRECTORIES:
-        shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "static"))
+        shutil.copytree(ROOT / name, directory / name, ignore=built)
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@localhost")
     for arguments in (("init", "-q"), ("add", "."), ("commit", "-q", "-m", "Add the source")):
         subprocess.run([*git, *arguments], cwd=directory, check=True)
