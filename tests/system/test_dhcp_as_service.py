@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from tests.support.scenarios.dhcp_network import (
     apply_endpoints,
     dnsmasq_pids,
     service_directory,
+    write_topology,
 )
 from tests.support.traffic.dhcp_clients import lease_ipv4, resolve
 from tests.support.waiting import until
@@ -68,6 +70,23 @@ def test_an_upgrade_repairs_what_an_older_release_left(stack: Stack, tmp_path: P
 
     stack.cli("up")
 
+    assert_served(stack)
+
+
+def test_dhcp_works_on_a_device_that_was_created_again(stack: Stack, tmp_path: Path) -> None:
+    """The network has no IPv6 subnet, because with one dnsmasq moves to the new device by itself."""
+    file = write_topology(tmp_path, web1=11)
+    topology = json.loads(file.read_text())
+    topology["networks"]["web"] |= {"subnets": ["10.1.0.0/24"], "gateway": [GATEWAY]}
+    topology["nodes"]["web1"]["interfaces"]["eth0"]["ip"] = ["10.1.0.11/24"]
+    file.write_text(json.dumps(topology))
+    stack.apply(file)
+    service = service_directory().name
+
+    run("ip", "link", "delete", service)
+
+    until(lambda: GATEWAY in run("ip", "-n", service, "address", "show"), "the device is back")
+    assert lease_ipv4("web1") == "10.1.0.11"
     assert_served(stack)
 
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from vswitchctl.drivers.dnsmasq import request_filter as frames
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE
+from vswitchctl.drivers.dnsmasq.instance import DEVICE
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
 

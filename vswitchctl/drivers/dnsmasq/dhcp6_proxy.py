@@ -20,8 +20,7 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.dnsmasq import dhcp6_messages as messages
 from vswitchctl.drivers.dnsmasq import request_filter as frames
 from vswitchctl.drivers.dnsmasq.client_sockets import HOP_LIMIT, ClientSockets, checksum
-from vswitchctl.drivers.dnsmasq.instance import Instance
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE
+from vswitchctl.drivers.dnsmasq.instance import DEVICE, Instance
 from vswitchctl.drivers.dnsmasq.reservations import Reservations
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.kernel import interface_index

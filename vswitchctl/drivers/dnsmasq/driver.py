@@ -98,7 +98,7 @@ class ServiceDriver:
         """Start or update dnsmasq for each network, and return an error message for each failure.
 
         Pass `moved=True` after the devices of a service have changed. This forces a check of every dnsmasq,
-        in case its namespace was replaced.
+        in case its namespace or its device was replaced.
         """
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}

@@ -13,6 +13,7 @@ import os
 import pwd
 import shutil
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Iterator, Mapping
@@ -23,7 +24,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.distribution import DNSMASQ, install_remedy, locate_program
-from vswitchctl.drivers.netns import enter, runs_in
+from vswitchctl.drivers.netns import enter, run_in_namespace, runs_in
 from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
@@ -66,6 +67,19 @@ SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
 )
 NAME_RULES, NAME_PROBLEM = "name-rules", "name-problem"
 """The files with the input of the DNS relay, and with the reason why it cannot store learned addresses."""
+
+DEVICE: Final = "eth0"
+"""The name of the network interface on which dnsmasq listens inside its namespace.
+
+The name must match the name in `features/dhcp/compile_dnsmasq.py`.
+"""
+
+DEVICE_INDEX: Final = "device-index"
+"""The name of the file with the ifindex that the service's device had when dnsmasq started.
+
+dnsmasq binds its DHCP socket to that device. In a network without IPv6, version 2.90 does not bind it again
+to a replacement with the same name.
+"""
 
 RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES, NAME_RULES})
 """On SIGHUP, dnsmasq reloads these files and empties its cache (see NOTES in dnsmasq(8))."""
@@ -232,6 +246,7 @@ class Instance:
         changed = {name: text for name, text in files.items() if self._read(name) != text}
         pid = self.pid
         must_start = pid is None or self._read(LOADED) != str(pid) or self._needs_restart(changed)
+        must_start = must_start or self._has_new_device()
         if not must_start and not changed:
             return False
         (self.directory / LOADED).unlink(missing_ok=True)
@@ -258,6 +273,18 @@ class Instance:
             return False
         former_lines = (self._read(RESERVATIONS) or "").splitlines()
         return not set(former_lines) <= set(changed[RESERVATIONS].splitlines())
+
+    def _has_new_device(self) -> bool:
+        """Check whether the service's device was replaced. An older release did not record its ifindex."""
+        recorded = self._read(DEVICE_INDEX)
+        return recorded is not None and self._device_index() not in ("", recorded)
+
+    def _device_index(self) -> str:
+        """Return the ifindex of the service's device as text, or '' if the device does not exist."""
+        try:
+            return str(run_in_namespace(self.namespace, lambda: socket.if_nametoindex(DEVICE)))
+        except OSError:
+            return ""
 
     def _prepare_directory(self) -> None:
         """Create the directory or correct its mode, so that dnsmasq can read it whatever the umask is."""
@@ -287,6 +314,7 @@ class Instance:
         self.stop()
         self._prepare_directory()
         ProgramRecord(self.pidfile).write(program)
+        self._write(DEVICE_INDEX, self._device_index())
         # A temporary thread enters the network namespace, so that the caller's namespace does not change.
         with ThreadPoolExecutor(1) as thread:
             thread.submit(self._start, program).result()

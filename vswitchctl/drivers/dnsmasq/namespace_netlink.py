@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import closing
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from pyroute2 import IPRoute
 
@@ -14,12 +14,6 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 )
 from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
-
-DEVICE: Final = "eth0"
-"""The name of the network interface on which dnsmasq listens inside its namespace.
-
-The name must match the name in `features/dhcp/compile_dnsmasq.py`.
-"""
 
 Result = TypeVar("Result")
 

@@ -16,7 +16,8 @@ from pyroute2 import IPRoute
 from pyroute2.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, rtnl
 from pyroute2.netlink.rtnl.fibmsg import FR_ACT_BLACKHOLE, fibmsg
 
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_iproute_in
+from vswitchctl.drivers.dnsmasq.instance import DEVICE
+from vswitchctl.drivers.dnsmasq.namespace_netlink import with_iproute_in
 from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 
 RULE_PRIORITY: Final = 1

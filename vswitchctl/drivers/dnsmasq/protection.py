@@ -13,8 +13,8 @@ from pyroute2.netlink.rtnl import RTMGRP_IPV4_RULE, RTMGRP_IPV6_RULE, RTMGRP_LIN
 
 from vswitchctl.drivers.dnsmasq.client_sockets import ClientSockets
 from vswitchctl.drivers.dnsmasq.dhcp6_proxy import DHCP6_MESSAGES, Dhcp6Proxy
-from vswitchctl.drivers.dnsmasq.instance import Instance
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_channel_in
+from vswitchctl.drivers.dnsmasq.instance import DEVICE, Instance
+from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.dnsmasq.no_forwarding import ip_families, stop_forwarding
 from vswitchctl.drivers.dnsmasq.request_filter import install_request_filter
 from vswitchctl.drivers.dnsmasq.unicast_nak import RENEWALS, refuse_outdated_renewals

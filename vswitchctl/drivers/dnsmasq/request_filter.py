@@ -14,7 +14,8 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_channel_in
+from vswitchctl.drivers.dnsmasq.instance import DEVICE
+from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
