@@ -57,6 +57,22 @@ def test_new_mtu_reaches_libvirt_and_running_vms(host, stack):
     until(lambda: host.links()[declared_tap]["mtu"] == 1500, "the released TAP device has its original MTU")
 
 
+def test_a_restarted_daemon_restores_the_original_mtu(host, stack):
+    host.run("sh", "-c", "ip link add theirs type bridge && ip link set theirs up")
+    host.define("vm2", Nic(DECLARED_MAC, "10.1.0.2/24", "bridge", "theirs"))
+    host.virsh("start", "--paused", "vm2")
+    tap = host.tap("vm2", DECLARED_MAC)
+    stack.apply_text(TOPOLOGY.replace("1500", "9000"))
+    until(lambda: host.links()[tap]["mtu"] == 9000, "the TAP device has the network's MTU")
+
+    stack.kill_daemon()
+    stack.cli("up")
+    stack.cli("destroy", "site", "--yes")
+
+    until(lambda: host.links()[tap]["mtu"] == 1500, "the released TAP device has its original MTU")
+    assert host.links()["theirs"]["mtu"] == 1500
+
+
 def test_libvirt_reports_the_address_of_a_running_vm(host, stack):
     def reported_addresses():
         return [line.split()[-1].partition("/")[0] for line in host.virsh("domifaddr", "vm1").splitlines()]

@@ -108,6 +108,7 @@ def run(settings: Settings, switch: Switch) -> None:
             store=store,
             appctl=Unixctl(switch.place.rundir),
             state_dir=settings.state_dir,
+            run_dir=settings.run_dir,
             connection_limits=settings.connection_limits,
         )
         host_settings = stack.enter_context(closing(loop.keep_settings(create_host_settings(context))))

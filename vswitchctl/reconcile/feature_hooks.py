@@ -59,6 +59,7 @@ class SettingContext:
     store: IntentDatabase
     appctl: Unixctl
     state_dir: Path
+    run_dir: Path
     connection_limits: str = "auto"
     """The setting that selects when conntrack zones have limits."""
 

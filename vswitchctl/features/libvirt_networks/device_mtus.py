@@ -6,9 +6,14 @@ virNetDevTapAttachBridge in libvirt 9.0 and 11.3).
 
 from __future__ import annotations
 
+import json
 import logging
+import socket
 from collections.abc import Mapping
-from typing import NamedTuple
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from pydantic import TypeAdapter
 
 from vswitchctl.compiler.vm_nics import running_nic_mtus
 from vswitchctl.drivers.netlink.link_state import set_mtus
@@ -18,11 +23,14 @@ from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
+from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)
+
+ORIGINALS_FILE: Final = "original-mtus.json"
 
 
 class Mtu(NamedTuple):
@@ -31,18 +39,27 @@ class Mtu(NamedTuple):
     """The UUID of the device's VM, if the NIC is not in one of vswitchctl's libvirt networks."""
 
 
+class _Original(NamedTuple):
+    """The MTU of a TAP device before it was raised. `ifindex` tells it from a later device of that name."""
+
+    ifindex: int
+    size: int
+
+
 class DeviceMtus(HostSetting[str, Mtu]):
     """Corrects the MTUs of bridges and TAP devices.
 
     Outside vswitchctl's own libvirt networks, a VM may rely on its original MTU. The setting never goes below
-    that MTU, and restores it when the device is no longer managed.
+    that MTU, and restores it when the device is no longer managed. It saves the original MTUs in the run
+    directory, so that they outlive the daemon but not the devices.
     """
 
     name = "the MTUs of the VMs' devices"
     check_interval = 30.0
 
-    def __init__(self) -> None:
-        self._originals: dict[str, Mtu] = {}
+    def __init__(self, run_dir: Path) -> None:
+        self._file = run_dir / ORIGINALS_FILE
+        self._originals = _load_originals(self._file)
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[Mtu]]:
         own_networks = [
@@ -60,34 +77,28 @@ class DeviceMtus(HostSetting[str, Mtu]):
         return wanted
 
     def read(self, wanted: Mapping[str, Mtu], inputs: SettingInputs) -> dict[str, Mtu]:
-        running = {
-            (nic.device, domain.uuid)
-            for domain in inputs.domains.domains
-            if domain.active
-            for nic in domain.interfaces
-        }
-        self._originals = {
-            device: original
-            for device, original in self._originals.items()
-            if (device, original.foreign_domain) in running
-        }
+        self._keep({name: old for name, old in self._originals.items() if _ifindex(name) == old.ifindex})
         released = self._originals.keys() - inputs.netlink.owned.taps.keys()
         sizes = read_mtus([*wanted, *released])
         observed = {device: Mtu(sizes[device]) for device in released if device in sizes}
         for device, mtu in wanted.items():
-            if mtu.foreign_domain and device in sizes:
-                self._originals.setdefault(device, Mtu(sizes[device], mtu.foreign_domain))
             # A device that has just vanished needs no MTU.
-            is_right = device not in sizes or sizes[device] == self._size_for(device, mtu)
+            is_right = device not in sizes or sizes[device] == self._size_for(device, mtu, sizes[device])
             observed[device] = mtu if is_right else Mtu(0)
         return observed
 
     def apply(self, difference: Mapping[str, Mtu | None], inputs: SettingInputs) -> dict[str, Problem]:
-        sizes = {
-            device: self._originals.pop(device).size if mtu is None else self._size_for(device, mtu)
-            for device, mtu in difference.items()
-        }
+        present = read_mtus(difference)
+        sizes, raised = dict[str, int](), dict[str, _Original]()
+        for device, size in present.items():
+            mtu = difference[device]
+            sizes[device] = self._originals[device].size if mtu is None else self._size_for(device, mtu, size)
+            if mtu is not None and mtu.foreign_domain:
+                raised[device] = _Original(_ifindex(device), size)
+        self._keep(raised | self._originals)
         failures = set_mtus(sizes)
+        released = {device for device, mtu in difference.items() if mtu is None}
+        self._keep({name: old for name, old in self._originals.items() if name not in released})
         for device in sizes.keys() - failures.keys():
             LOG.info("set the MTU of device %s to %d", device, sizes[device])
         return {
@@ -103,9 +114,42 @@ class DeviceMtus(HostSetting[str, Mtu]):
             and bool(after.domains.domains or after.domains.networks)
         )
 
-    def _size_for(self, device: str, mtu: Mtu) -> int:
-        original = self._originals.get(device) if mtu.foreign_domain else None
-        return mtu.size if original is None else max(mtu.size, original.size)
+    def _size_for(self, device: str, mtu: Mtu, present: int) -> int:
+        if not mtu.foreign_domain:
+            return mtu.size
+        original = self._originals.get(device)
+        return max(mtu.size, present if original is None else original.size)
+
+    def _keep(self, originals: dict[str, _Original]) -> None:
+        """Replace the original MTUs, and save them if they have changed."""
+        if originals == self._originals:
+            return
+        self._originals = originals
+        try:
+            if originals:
+                write_private(self._file, json.dumps(originals).encode())
+            else:
+                self._file.unlink(missing_ok=True)
+        except OSError as error:
+            LOG.warning("cannot save the original MTUs of TAP devices in %s: %s", self._file, error)
+
+
+def _load_originals(file: Path) -> dict[str, _Original]:
+    try:
+        return TypeAdapter(dict[str, _Original]).validate_json(file.read_bytes())
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError) as error:
+        LOG.warning("cannot read the original MTUs of TAP devices from %s: %s", file, error)
+        return {}
+
+
+def _ifindex(device: str) -> int:
+    """Return the ifindex of a device, or 0 if it does not exist."""
+    try:
+        return socket.if_nametoindex(device)
+    except OSError:
+        return 0
 
 
 @derived(*GRAPH, versions=1, variants=1)

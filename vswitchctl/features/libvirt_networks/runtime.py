@@ -22,7 +22,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
 def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:
     if context.libvirt is not None:
         yield NetworkDefinitions(context.libvirt)
-        yield DeviceMtus()
+        yield DeviceMtus(context.run_dir)
         yield PublishedLeases()
 
 
