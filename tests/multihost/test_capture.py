@@ -13,7 +13,6 @@ from tests.support.traffic.captures import (
     started,
 )
 from tests.support.waiting import until
-from vswitchctl.cli.common.login import login_name
 from vswitchctl.intent.migration_grants import GrantedRequest
 from vswitchctl.lab.lab import API_SOCKET
 
@@ -38,7 +37,7 @@ def test_tcpdump_on_another_host_is_audited_and_ends_with_the_client(pair: Lab) 
         with http.stream("POST", "/captures/two", json=options) as reply:
             assert reply.status_code == 200 and find_tcpdumps()
         until(lambda: not find_tcpdumps(), "tcpdump has exited")
-    assert f'by="user {login_name()}" captured "site/two:eth0"' in read_log(pair, "hv1")
+    assert 'by="uid 0" captured "site/two:eth0"' in read_log(pair, "hv1")
     assert 'by="host hv1" captured "site/two:eth0"' in read_log(pair, "hv2")
 
 
