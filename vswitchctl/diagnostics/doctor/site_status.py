@@ -32,7 +32,7 @@ def site_status(
     findings: Sequence[FindingView],
     silent_topologies: Set[str] = frozenset(),
 ) -> StatusView:
-    """Return the combined status of all hosts.
+    """Return the combined status of all hosts, to which `weigh_status` adds the totals of the parts.
 
     - Each entry of `parts` says whether one host has applied one topology.
     - `silent_topologies` names the topologies that use an unreachable host.
@@ -60,8 +60,6 @@ def site_status(
         problems=tuple(sorted(problems, key=lambda problem: SEVERITIES.index(problem.severity))),
         topologies=len(names),
         topologies_in_sync=len(names - not_in_sync),
-        parts=tuple(count_parts(health, {})),
-        unchecked=tuple(view for view in health if view.health is Health.UNCHECKED),
         warnings=sum(finding.level == "warning" and not finding.cause for finding in findings),
     )
 
