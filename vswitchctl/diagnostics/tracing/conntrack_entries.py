@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NAMES, PROTOCOLS_WITH_PORTS
 from vswitchctl.model.state.conntrack import CARRIED, RENEWED
 
 NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|trk"
@@ -19,7 +19,9 @@ For ICMP, the type and the code replace the ports.
 _TUPLE = re.compile(
     r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
 )
-ICMP_PROTOCOLS = {"1": "icmp", "58": "icmpv6"}
+ICMP_PROTOCOLS = {str(number): PROTOCOL_NAMES[number] for number in (ICMP, ICMPV6)}
+PORT_PROTOCOLS = {str(number): name for name, number in PROTOCOLS_WITH_PORTS.items()}
+"""These two tables name the protocol of a `Connection`, which has the number as text."""
 
 
 def match_conntrack_entry(line: str, connection: Connection) -> tuple[str, int] | None:

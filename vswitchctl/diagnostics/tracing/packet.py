@@ -7,9 +7,11 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import Literal
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
+from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
@@ -117,20 +119,19 @@ class Packet:
         protocol = next((number for word, number in _PROTOCOL_NUMBERS.items() if word in fields), None)
         if protocol is None:
             return None
-        word = _PORT_PROTOCOLS.get(protocol)
+        word = PORT_PROTOCOLS.get(protocol)
         ports = [fields.get(f"{word}_{side}", "0") for side in ("src", "dst")] if word else ["0", "0"]
         if word is None:
-            ports = [fields.get(f"{_ICMP[protocol]}_{part}", "0") for part in ("type", "code")]
+            ports = [fields.get(f"{ICMP_PROTOCOLS[protocol]}_{part}", "0") for part in ("type", "code")]
         source = fields.get("nw_src") or fields.get("ipv6_src", "")
         return protocol, source, fields.get("nw_dst") or fields.get("ipv6_dst", ""), ports[0], ports[1]
 
 
 _PROTOCOL_NUMBERS = {
-    "icmp": "1", "icmp6": "58", "tcp": "6", "tcp6": "6", "udp": "17", "udp6": "17", "sctp": "132",
-    "sctp6": "132",
-}  # fmt: skip
-_PORT_PROTOCOLS = {"6": "tcp", "17": "udp", "132": "sctp"}
-_ICMP = {"1": "icmp", "58": "icmpv6"}
+    "icmp": str(ICMP),
+    "icmp6": str(ICMPV6),
+    **{name + suffix: number for number, name in PORT_PROTOCOLS.items() for suffix in ("", "6")},
+}
 
 
 def group_mac(source: Sender, address: str) -> str:
@@ -317,7 +318,7 @@ def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, end
     if word in _ECHO:
         fields |= _ECHO[word]
     protocol = word.removesuffix("6")
-    if protocol in _PORT_PROTOCOLS.values():
+    if protocol in PORT_PROTOCOLS.values():
         port = None if request.port is None else str(request.port)
         port = headers.get(f"{protocol}_dst", port)
         if port is None:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.pipeline.tables import NAT_IN_DONE, NAT_OUT_DONE
 
 TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
@@ -17,9 +18,8 @@ TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
 
 _NAT = re.compile(r"nat\((src|dst)=([\d.]+)(?:-[\d.]+)?(?::(\d+))?")
 _SIDE = re.compile(r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+)(?:,sport=(\d+),dport=(\d+))?")
-_PORT_PROTOCOLS = ("tcp", "udp", "sctp")
 TRANSLATED_FIELDS = frozenset(
-    f"{kind}_{side}" for kind in ("nw", *_PORT_PROTOCOLS) for side in ("src", "dst")
+    f"{kind}_{side}" for kind in ("nw", *PROTOCOLS_WITH_PORTS) for side in ("src", "dst")
 )
 """NAT may change these header fields."""
 
@@ -57,7 +57,7 @@ def _format_address(address: str, port: str) -> str:
 
 
 def _address_and_port(fields: dict[str, str], side: str) -> tuple[str, str]:
-    port = next((fields[name] for kind in _PORT_PROTOCOLS if (name := f"{kind}_{side}") in fields), "")
+    port = next((fields[name] for kind in PROTOCOLS_WITH_PORTS if (name := f"{kind}_{side}") in fields), "")
     return fields.get(f"nw_{side}", ""), port
 
 
@@ -92,7 +92,7 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 
     Return None if the line describes another connection or has no translation.
     """
-    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in _PORT_PROTOCOLS):
+    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in PROTOCOLS_WITH_PORTS):
         return None
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
     source, destination = _address_and_port(fields, "src"), _address_and_port(fields, "dst")
@@ -112,5 +112,7 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 def apply_translation(fields: dict[str, str], by: Translation) -> dict[str, str]:
     """Return the header fields of a packet after a NAT translation."""
     address, port = by.after
-    ports = {f"{kind}_{by.side}": port for kind in _PORT_PROTOCOLS if port and f"{kind}_{by.side}" in fields}
+    ports = {
+        f"{kind}_{by.side}": port for kind in PROTOCOLS_WITH_PORTS if port and f"{kind}_{by.side}" in fields
+    }
     return {**fields, f"nw_{by.side}": address, **ports}

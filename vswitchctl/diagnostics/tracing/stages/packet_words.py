@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.packet import Packet
 
-_PORT_PROTOCOLS = {"6": "TCP", "17": "UDP", "132": "SCTP"}
 _ICMP_MESSAGES = {
     ("1", "0"): "an ICMP echo reply",
     ("1", "8"): "an ICMP echo request",
@@ -28,9 +28,9 @@ def _describe_headers(packet: Packet) -> str:
     fields = packet.fields
     if packet.connection is not None:
         protocol, source, destination, first, second = packet.connection
-        if protocol in _PORT_PROTOCOLS:
+        if protocol in PORT_PROTOCOLS:
             ends = f"from {_with_port(source, first)} to {_with_port(destination, second)}"
-            return f"{_PORT_PROTOCOLS[protocol]} {ends}"
+            return f"{PORT_PROTOCOLS[protocol].upper()} {ends}"
         generic_name = f"{'ICMP' if protocol == '1' else 'ICMPv6'} type {first}"
         message = _ICMP_MESSAGES.get((protocol, first), generic_name)
         if "nd_target" in fields:
