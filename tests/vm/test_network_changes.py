@@ -2,6 +2,8 @@
 
 import stat
 
+import pytest
+
 from tests.support.vms.domain import Nic
 from tests.support.waiting import until
 
@@ -57,7 +59,8 @@ def test_new_mtu_reaches_libvirt_and_running_vms(host, stack):
     until(lambda: host.links()[declared_tap]["mtu"] == 1500, "the released TAP device has its original MTU")
 
 
-def test_a_restarted_daemon_restores_the_original_mtu(host, stack):
+@pytest.mark.parametrize("removal", ["destroy site --yes", "down --purge"])
+def test_the_original_mtu_is_restored_after_a_restart_of_the_daemon(host, stack, removal):
     host.run("sh", "-c", "ip link add theirs type bridge && ip link set theirs up")
     host.define("vm2", Nic(DECLARED_MAC, "10.1.0.2/24", "bridge", "theirs"))
     host.virsh("start", "--paused", "vm2")
@@ -67,10 +70,11 @@ def test_a_restarted_daemon_restores_the_original_mtu(host, stack):
 
     stack.kill_daemon()
     stack.cli("up")
-    stack.cli("destroy", "site", "--yes")
+    stack.cli(*removal.split())
 
     until(lambda: host.links()[tap]["mtu"] == 1500, "the released TAP device has its original MTU")
     assert host.links()["theirs"]["mtu"] == 1500
+    stack.cli("up")  # The fixture needs a daemon.
 
 
 def test_libvirt_reports_the_address_of_a_running_vm(host, stack):

@@ -14,6 +14,7 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import ApplyError, UserError
+from vswitchctl.features.libvirt_networks.device_mtus import restore_original_mtus
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
@@ -40,12 +41,15 @@ def delete_networks(settings: Settings) -> list[str]:
     has_switch = _start_switch(settings)
     has_libvirt = _can_load_libvirt()
     if has_switch and has_libvirt:
-        return _delete_with_loop(settings) + _delete_wireguard(settings) + _stop_forwarding()
+        return _delete_with_loop(settings) + _undo_host_settings(settings)
     with single_instance():
         foreign = _delete_libvirt_networks(settings) if has_libvirt else ForeignDevices(has_all_uplinks=True)
-        return (
-            _delete_devices(settings, has_switch, foreign) + _delete_wireguard(settings) + _stop_forwarding()
-        )
+        return _delete_devices(settings, has_switch, foreign) + _undo_host_settings(settings)
+
+
+def _undo_host_settings(settings: Settings) -> list[str]:
+    mtus = [f"MTU of {name}: {reason}" for name, reason in restore_original_mtus(settings.run_dir).items()]
+    return mtus + _delete_wireguard(settings) + _stop_forwarding()
 
 
 def _delete_wireguard(settings: Settings) -> list[str]:

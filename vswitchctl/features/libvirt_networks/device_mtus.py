@@ -40,7 +40,7 @@ class Mtu(NamedTuple):
 
 
 class _Original(NamedTuple):
-    """The MTU of a TAP device before it was raised. `ifindex` tells it from a later device of that name."""
+    """The MTU of a TAP device before it was raised. A later device of that name has another ifindex."""
 
     ifindex: int
     size: int
@@ -77,7 +77,7 @@ class DeviceMtus(HostSetting[str, Mtu]):
         return wanted
 
     def read(self, wanted: Mapping[str, Mtu], inputs: SettingInputs) -> dict[str, Mtu]:
-        self._keep({name: old for name, old in self._originals.items() if _ifindex(name) == old.ifindex})
+        self._keep(_still_existing(self._originals))
         released = self._originals.keys() - inputs.netlink.owned.taps.keys()
         sizes = read_mtus([*wanted, *released])
         observed = {device: Mtu(sizes[device]) for device in released if device in sizes}
@@ -132,6 +132,18 @@ class DeviceMtus(HostSetting[str, Mtu]):
                 self._file.unlink(missing_ok=True)
         except OSError as error:
             LOG.warning("cannot save the original MTUs of TAP devices in %s: %s", self._file, error)
+
+
+def restore_original_mtus(run_dir: Path) -> dict[str, str]:
+    """Undo every raised MTU while the daemon is stopped, and return the kernel's reason for each refusal."""
+    file = run_dir / ORIGINALS_FILE
+    failures = set_mtus({name: old.size for name, old in _still_existing(_load_originals(file)).items()})
+    file.unlink(missing_ok=True)
+    return failures
+
+
+def _still_existing(originals: Mapping[str, _Original]) -> dict[str, _Original]:
+    return {name: old for name, old in originals.items() if _ifindex(name) == old.ifindex}
 
 
 def _load_originals(file: Path) -> dict[str, _Original]:
