@@ -67,6 +67,15 @@ def let_libvirt_listen(site: Site) -> None:
     commands = block("sh", "systemctl stop libvirtd")
     site.on_each_hypervisor(lambda host: host.run(commands))
 
+    def doctor(host: Host) -> str:
+        return host.call("vswitchctl doctor --json").stdout
+
+    # A daemon needs up to 5 seconds to notice that libvirtd is back, and plugs no NIC until then.
+    until(
+        lambda: all("does not reply" not in doctor(host) for host in site.hypervisors),
+        "the daemons have connected to libvirt again",
+    )
+
 
 def write_a_first_file(site: Site) -> None:
     """Follow docs/how-to/start-a-file.md. The file is not applied, because the site has a file of its own."""
