@@ -72,3 +72,23 @@ def test_the_runner_reports_a_section_when_it_ends_and_does_not_repeat_a_failure
     assert text.index("the reason") < text.index("FAILED  broken") < text.index("passed  slow")
     assert text.endswith("sections: 1 passed, 1 failed\n")
     assert (tmp_path / "runs").read_text() == "run\n"
+
+
+@pytest.mark.parametrize(
+    ("names", "ran", "code"),
+    [("", "abc", 0), ("'a, part 1' c", "ac", 0), ("b 'a, part 2'", "b", 1)],
+)
+def test_the_runner_runs_only_the_selected_sections_and_fails_for_an_unknown_one(tmp_path, names, ran, code):
+    script = f"""
+        set -euo pipefail
+        log_directory=. selected_sections=({names})
+        . {ROOT}/scripts/sections
+        section 'a, part 1' touch a.ran
+        section_alone b touch b.ran
+        section c touch c.ran
+        finish_sections
+    """
+    result = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert result.returncode == code
+    assert "".join(sorted(path.stem for path in tmp_path.glob("*.ran"))) == ran
+    assert ("no section 'a, part 2'" in result.stdout) == bool(code)
