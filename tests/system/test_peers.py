@@ -17,6 +17,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.daemon.two_hosts import Host, two_hosts
 from tests.support.waiting import PATIENCE, until
+from vswitchctl.cluster.peers import IDLE_TIMEOUT
 from vswitchctl.pki import authority as certificates
 from vswitchctl.pki.authority import Directory
 
@@ -229,8 +230,13 @@ def test_each_wrong_certificate_is_refused_in_words(hosts: Pair, tmp_path: Path)
         certificates.write_certificate_files(second.pki, issued)
         assert said in asks(second)
     certificates.write_certificate_files(second.pki, certificates.issue(authority, "hv9"))
-    told = first.call("flows", "--host", "hv2").stderr
-    assert "this host rejected the certificate of the remote host: Hostname mismatch" in told
+
+    def is_rejected() -> bool:
+        time.sleep(IDLE_TIMEOUT)  # A background check may have left a connection with the old certificate.
+        said = first.call("flows", "--host", "hv2").stderr
+        return "this host rejected the certificate of the remote host: Hostname mismatch" in said
+
+    until(is_rejected, "hv1 rejects the certificate of another host")
     log = (first.state_dir / "daemon.log").read_text()
     reason = "the client certificate was rejected: certificate has expired"
     assert f"refused a connection from client 192.0.2.2: {reason}" in log
