@@ -82,6 +82,8 @@ OF_NOTHING = {
     "to protect the host's IP stack, vswitchctl added a filter to these devices: %s",
     "%s: %s. The loop has made no progress for %.0f seconds. The stack traces follow:\n%s",
     "set the MTU of device %s to %d",
+    "cannot read the original MTUs of TAP devices from %s: %s",
+    "cannot save the original MTUs of TAP devices in %s: %s",
     "cannot update %s: %s",
     "cannot update %s because of an internal error",
     "%s: the reconcile loop no longer hangs",
