@@ -5,6 +5,7 @@ from __future__ import annotations
 import select
 import sys
 import termios
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated
 
@@ -14,7 +15,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_text
-from vswitchctl.errors import NotFound
+from vswitchctl.errors import NotFound, Outdated
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -49,23 +50,24 @@ def confirm(
     print_json(view) if json else print_text(f"{name}: generation {view.generation} is confirmed")
 
 
-def _confirm_change(client: Client, name: str) -> GenerationView:
-    """Confirm the latest change to a topology, so that the daemon does not roll it back."""
+def _confirm_change(client: Client, name: str, generation: int | None = None) -> GenerationView:
+    """Confirm the latest change to a topology. Raise Outdated if it is not the given generation."""
     from vswitchctl.model.views.entities import GenerationView
 
-    return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView)
+    return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView, expected=generation)
 
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:
     """Ask the user to confirm a topology change, and show when it would otherwise be rolled back."""
     name, number = operation.topology, operation.generation
     terminal = console(err=True)
+    replaced = (
+        f"generation {number} of topology {name} was rolled back or replaced; to see the generations, run: "
+        f"vswitchctl history {name}"
+    )
     view = _fetch_topology_if_current(client, operation)
     if view is None:
-        terminal.print(
-            f"generation {number} of topology {name} was rolled back or replaced; to see the "
-            f"generations, run: vswitchctl history {name}"
-        )
+        terminal.print(replaced)
         raise typer.Exit(1)
     deadline = view.confirm_by
     if deadline is None:
@@ -83,17 +85,20 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
         f"{name}: the change will be rolled back at {expiry} unless confirmed. Press Enter to keep the change"
     )
     seconds_left = (deadline - datetime.now(UTC)).total_seconds()
-    if select.select([sys.stdin], [], [], max(0.0, seconds_left))[0] and sys.stdin.readline():
-        print_text(f"{name}: generation {_confirm_change(client, name).generation} is confirmed")
-        return
+    pressed = select.select([sys.stdin], [], [], max(0.0, seconds_left))[0] and sys.stdin.readline()
+    if pressed:
+        with suppress(NotFound, Outdated):  # The change was confirmed or rolled back during the prompt.
+            print_text(f"{name}: generation {_confirm_change(client, name, number).generation} is confirmed")
+            return
     view = _fetch_topology_if_current(client, operation)
     if view is not None and view.confirm_by is None:  # Another client confirmed the change.
         print_text(f"{name}: generation {number} is confirmed")
         return
-    terminal.print(
+    expired = (
         f"{name}: the change was not confirmed in time, so it is rolled back; to see the history of the "
         f"topology, run: vswitchctl history {name}"
     )
+    terminal.print(replaced if pressed else expired)
     raise typer.Exit(1)
 
 

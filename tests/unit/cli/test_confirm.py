@@ -58,6 +58,30 @@ def test_enter_confirms_on_a_terminal_once_it_was_asked_for(api: Served, shell: 
         assert process.wait(60) == 0
 
 
+def test_enter_does_not_confirm_a_later_change(api: Served, shell: CommandLine) -> None:
+    arguments = ("apply", shell.write_topology(), "--yes", "--confirm", "600")
+    with terminal(shell, arguments, 200) as (process, master):
+        read_until(master, "Press Enter")
+        assert shell.run("confirm", "pair").code == 0
+        later = shell.write_topology(bridges=("br-a", "br-b"))
+        assert shell.run("apply", later, "--yes", "--confirm", "600").code == 0
+        os.write(master, b"\n")
+        assert "generation 1 of topology pair was rolled back or replaced" in read_all(master)
+        assert process.wait(60) == 1
+    view = api.service.topology("pair").view
+    assert view.generation == 2 and view.confirm_by is not None
+
+
+def test_enter_succeeds_after_a_confirmation_from_another_terminal(shell: CommandLine) -> None:
+    arguments = ("apply", shell.write_topology(), "--yes", "--confirm", "600")
+    with terminal(shell, arguments, 80) as (process, master):
+        read_until(master, "Press Enter")
+        assert shell.run("confirm", "pair").code == 0
+        os.write(master, b"\n")
+        assert "generation 1 is confirmed" in read_all(master)
+        assert process.wait(60) == 0
+
+
 def test_silence_on_a_terminal_is_no_confirmation(api: Served, shell: CommandLine) -> None:
     done = shell.on_terminal("apply", shell.write_topology(), "--yes", "--confirm", "1")
     assert done.code == 1 and "not confirmed in time" in done.out
