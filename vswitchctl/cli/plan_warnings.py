@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -14,6 +14,8 @@ _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<te
 
 Hosts do not have the topology file, so they write "topology" in place of a file name and line number.
 """
+
+_HOST_WARNING: Final = re.compile(r"(?P<host>[^:/ ]+): (?P<text>.*)", re.DOTALL)
 
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
@@ -28,7 +30,18 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
         for warning, match in zip(view.warnings, matches, strict=True)
         if not (match and _was_printed(match["text"], printed))
     )
-    return list(dict.fromkeys(warnings))
+    return _merge_hosts(dict.fromkeys(warnings))
+
+
+def _merge_hosts(warnings: Iterable[str]) -> list[str]:
+    """Merge the warnings that differ only in their host, as in 'hv1, hv2: TEXT'."""
+    hosts_by_text: dict[str, list[str]] = {}
+    for warning in warnings:
+        if match := _HOST_WARNING.fullmatch(warning):
+            hosts_by_text.setdefault(match["text"], []).append(match["host"])
+        else:
+            hosts_by_text.setdefault(warning, [])
+    return [f"{', '.join(hosts)}: {text}" if hosts else text for text, hosts in hosts_by_text.items()]
 
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:

@@ -102,3 +102,18 @@ def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture
     with_line = str(replace(finding, file="shop.yaml", line=7))
     assert warnings(view.model_copy(update={"findings": (with_line,)})) == [other]
     assert warnings(view, TopologyDocument(topology=unlinked)) == [other]
+
+
+def test_a_warning_of_several_hosts_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
+    warnings = (
+        "hv1: nodes/a: it is lost",
+        "hv1: no libvirt",
+        "hv2: nodes/a: it is lost",
+        "nodes/b: it is lost",
+    )
+    show_plan(PlanView(topology="shop", generation=0, changes=(), warnings=warnings))
+    assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("warning")] == [
+        "warning: hv1, hv2: nodes/a: it is lost",
+        "warning: hv1: no libvirt",
+        "warning: nodes/b: it is lost",
+    ]
