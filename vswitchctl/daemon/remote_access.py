@@ -72,7 +72,10 @@ class AccessPlan:
             yield f"issue a certificate of this host for the address {self.listener.ip}"
         if self.adds_listener:
             saved = f"in {file}" if (file := config_file.path()) else "until the daemon is stopped"
-            yield f"accept HTTPS requests with a token on {self.listener} (the setting api_listen, {saved})"
+            addresses = str(self.listener)
+            if existing := self.settings.api_addresses:
+                addresses += f", in addition to {' and '.join(existing)}"
+            yield f"accept HTTPS requests with a token on {addresses} (the setting api_listen, {saved})"
         if self.restarts:
             yield "restart the daemon, which does not interrupt traffic"
 

@@ -45,6 +45,12 @@ def test_only_the_missing_steps_are_planned(settings: Settings, port: int) -> No
     assert steps(f"127.0.0.2:{port}", api_cert=own_certificate) == ["accept", "restart"]
 
 
+def test_a_new_address_names_the_addresses_that_stay_open(settings: Settings, port: int) -> None:
+    listening = settings.model_copy(update={"api_listen": f"127.0.0.1:{port}"})
+    steps = " ".join(plan_access(listening, "127.0.0.2").steps())
+    assert f"on 127.0.0.2:{port}, in addition to 127.0.0.1:{port} (" in steps
+
+
 @pytest.mark.parametrize(
     ("address", "message"),
     [
