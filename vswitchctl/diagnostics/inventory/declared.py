@@ -52,6 +52,9 @@ from vswitchctl.topology.dangling_references import exported
 AnyView = TypeVar("AnyView")
 Placed = TypeVar("Placed", NodeView, InterfaceView)
 
+Deadlines = Mapping[tuple[str, int], datetime]
+"""The times at which unconfirmed changes are rolled back, by topology and generation."""
+
 
 class DeclaredService:
     """Serves queries about stored topologies. The class is thread-safe and never reads the switch."""
@@ -71,8 +74,8 @@ class DeclaredService:
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
-        intent = self._each()
-        return self._views(intent, self._request_remote_states(intent) if everywhere else None)
+        intent, deadlines = self._with_deadlines(self._each)
+        return self._views(intent, deadlines, self._request_remote_states(intent) if everywhere else None)
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         """Return a stored topology with its document and the sync status of each object.
@@ -80,19 +83,36 @@ class DeclaredService:
         The status covers only this host unless `everywhere` is set. Raise NotFound if the topology does not
         exist.
         """
-        stored = self.stored(name)
-        return self._build_details(list_caller_parts({name: stored}) or [stored], everywhere)[0]
+
+        def read() -> list[Stored]:
+            stored = self.stored(name)
+            return list_caller_parts({name: stored}) or [stored]
+
+        return self._build_details(read, everywhere)[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         """Return the details of all topologies. Each remote host receives at most one request."""
-        return self._build_details(self._each(), everywhere)
+        return self._build_details(self._each, everywhere)
 
-    def _build_details(self, intent: Sequence[Stored], everywhere: bool) -> tuple[TopologyDetail, ...]:
+    def _with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
+        """Read topologies together with the times by which their generations must be confirmed.
+
+        A generation without a deadline counts as confirmed. The deadlines are therefore read both before and
+        after, so that a generation that is stored or rolled back in between keeps its own.
+        """
+        earlier = self._declared.unconfirmed()
+        intent = read()
+        return intent, {change[:2]: change.until for change in (*earlier, *self._declared.unconfirmed())}
+
+    def _build_details(
+        self, read: Callable[[], list[Stored]], everywhere: bool
+    ) -> tuple[TopologyDetail, ...]:
+        intent, deadlines = self._with_deadlines(read)
         host = self._loop.host
         remote_states = self._request_remote_states(intent) if everywhere else None
         states = self._statuses(intent, remote_states)
         details = []
-        for stored, view in zip(intent, self._views(intent, remote_states), strict=True):
+        for stored, view in zip(intent, self._views(intent, deadlines, remote_states), strict=True):
             listed_entities = entities(stored.topology)
             if remote_states is None and stored.hosts - {host}:
                 local_entities = entities_at(stored, host)
@@ -225,7 +245,9 @@ class DeclaredService:
         }
         return Statuses(last_pass, elsewhere.entities, entities_here)
 
-    def _views(self, intent: Sequence[Stored], elsewhere: RemoteStates | None) -> tuple[TopologyView, ...]:
+    def _views(
+        self, intent: Sequence[Stored], deadlines: Deadlines, elsewhere: RemoteStates | None
+    ) -> tuple[TopologyView, ...]:
         last_pass = self._loop.snapshot().last_pass
         states: dict[str, State] = {}
         # For a topology that does not use this host, show the last status that its hosts reported.
@@ -241,7 +263,6 @@ class DeclaredService:
                 states[view.name] = merged_state(
                     [*own_state, *elsewhere.topologies.get(view.name, {}).values()]
                 )
-        deadlines = {change[:2]: change.until for change in self._declared.unconfirmed()}
         views = (topology_view(stored, last_pass, states.get(stored.topology.name)) for stored in intent)
         return tuple(
             view.model_copy(update={"confirm_by": deadlines.get((view.name, view.generation))})
