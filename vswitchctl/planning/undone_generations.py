@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import takewhile
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from vswitchctl.intent.full_replica import Database
@@ -24,15 +23,16 @@ def undone_generations(
     document counts as its file.
     """
     name = topology.name
-    history = (entry for entry in reversed(store.history(name)) if entry.number <= stored.generation)
-    later = list(takewhile(lambda entry: not entry.is_from_file and entry.kind != "destroy", history))
+    later = list(
+        _steps_since_file([entry for entry in store.history(name) if entry.number <= stored.generation])
+    )
     if not later or (applied := as_applied(topology, stored.declared)) == stored.declared:
         return ()
-    forms: Mapping[int, Form] = store.forms(name, later[-1].number - 1)
+    forms: Mapping[int, Form] = store.forms(name, later[-1][0])
     current, wanted = forms.get(stored.generation), form_of(applied, {})["topology"]
     undone = []
-    for entry in later:
-        before, after = forms.get(entry.number - 1), forms.get(entry.number)
+    for previous, entry in later:
+        before, after = forms.get(previous), forms.get(entry.number)
         if not (before and after and current) or (not is_yaml and _is_document(entry, before, after)):
             break
         if _undoes(before, after, current, wanted, 0):
@@ -40,6 +40,20 @@ def undone_generations(
                 UndoneGeneration(generation=entry.number, time=entry.time, by=entry.by, summary=entry.summary)
             )
     return tuple(reversed(undone))
+
+
+def _steps_since_file(history: Sequence[Generation]) -> Iterator[tuple[int, Generation]]:
+    """Yield the generations since the last file, newest first, each after the number of the one it replaced.
+
+    A destroy and the rollback that follows it count as one step. Any other destroy ends the topology's past.
+    """
+    kinds = {entry.number: entry.kind for entry in history}
+    for entry in reversed(history):
+        if entry.is_from_file or (entry.kind == "destroy" and kinds.get(entry.number + 1) != "rollback"):
+            return
+        if entry.kind != "destroy":
+            restores = entry.kind == "rollback" and kinds.get(entry.number - 1) == "destroy"
+            yield entry.number - (2 if restores else 1), entry
 
 
 def _is_document(entry: Generation, before: Form, after: Form) -> bool:

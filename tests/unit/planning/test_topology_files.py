@@ -132,6 +132,22 @@ def test_a_rollback_returns_to_the_comments_of_its_generation(shop):
     assert not shop.store.text("shop", 5).digest  # Release 0.8.0 would take the text for the current one.
 
 
+@pytest.mark.parametrize(("restored", "undone"), [(3, [2, 3]), (2, [2]), (1, [])])
+def test_a_plan_names_the_changes_from_before_a_destroy_that_was_rolled_back(shop, restored, undone):
+    shop.set_port(81)
+    shop.set_node("app", ip="10.1.0.9/24")
+    shop.store.delete("shop")
+    shop.roll_back(restored)
+    assert shop.undone(TEXT) == undone
+
+
+def test_a_plan_names_no_change_of_a_destroyed_namesake(shop):
+    shop.set_port(81)
+    shop.store.delete("shop")
+    shop.apply_as_json(with_port(81))
+    assert shop.undone(TEXT) == []
+
+
 def test_a_new_topology_does_not_inherit_the_text_of_a_destroyed_one(shop):
     shop.store.delete("shop")
     shop.apply_as_json(TEXT)
