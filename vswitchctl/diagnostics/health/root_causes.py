@@ -7,10 +7,19 @@ avoid importing pydantic.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.health import HealthView
+
+NAMED_DIRECTLY: Final = {
+    "next-hop": ("host", "switch", "uplink", "bond"),
+    "forward-target": ("host", "switch"),
+}
+"""For two kinds of parts, the kinds of causes that their `explained_by` lists completely.
+
+A VLAN also fails towards a dead host, but that does not explain a silent router or a VM on another host.
+"""
 
 
 def group_by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
@@ -53,6 +62,7 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
                 for underlying_cause in fault.explained_by
                 if underlying_cause in faults_by_cause
                 and _is_down(faults_by_cause[underlying_cause])
+                and not _is_unrelated_vlan(fault, faults_by_cause[underlying_cause], faults_by_cause)
                 and not _leads_to(underlying_cause, cause, explanations)
             ]
             for fault in faults
@@ -60,6 +70,22 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
         if all(candidates):
             explanations[cause] = candidates[0][0]
     return explanations
+
+
+def _is_unrelated_vlan(
+    fault: HealthView, underlying: Iterable[HealthView], faults_by_cause: Mapping[str, Sequence[HealthView]]
+) -> bool:
+    """Check whether a VLAN fails only for reasons that `fault` would list itself if they concerned it."""
+    kinds = NAMED_DIRECTLY.get(fault.kind, ())
+    return all(
+        view.kind == "vlan"
+        and any(
+            root.kind in kinds and root.health == "down"
+            for cause in view.explained_by
+            for root in faults_by_cause.get(cause, ())
+        )
+        for view in underlying
+    )
 
 
 def _is_down(faults: Iterable[HealthView]) -> bool:

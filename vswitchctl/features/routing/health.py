@@ -7,19 +7,26 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
 
+from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.routing.compile_routers import outside_hops
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink, split_end
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.infrastructure import infrastructure
+from vswitchctl.topology.queries.routing import next_hop_network
 
 
 def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
@@ -143,4 +150,42 @@ def _create(sources: HealthSources) -> FeatureHealth:
     )
 
 
-HOOKS = HealthHooks(_create)
+def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:
+    """Count the next hops behind this host's uplinks, and those that are endpoints on this host."""
+    topology = stored.topology
+    uplinks = layout_of(infrastructure(topology), stored.home or host).uplinks
+    hops = {
+        (name, next_hop_network(topology, router, route), route.via, route.mac)
+        for name, router in topology.routers.items()
+        for route in router.routes
+    }
+    if not hops:
+        return
+    hosts = daemons(topology)
+    local_addresses = {
+        (interface.network, text.partition("/")[0])
+        for end, interface in topology.endpoints().items()
+        if (hosts.get(split_end(end)[0]) or stored.home) == host
+        for text in interface.ip
+    }
+
+    def is_probed(network: str, via: str, mac: str | None) -> bool:
+        number = mac_number(mac or topology.next_hop_mac(network, via))
+        return (network, via) in local_addresses or any(
+            hop.mac == number and hop.uplink in uplinks and uplinks[hop.uplink].host == host
+            for hop in outside_hops(topology, network)
+        )
+
+    yield (
+        "next-hop",
+        len(
+            {
+                (name, network, via)
+                for name, network, via, mac in hops
+                if network and is_probed(network, via, mac)
+            }
+        ),
+    )
+
+
+HOOKS = HealthHooks(_create, _declared_parts)

@@ -78,6 +78,7 @@ def test_the_parts_of_a_dead_host_count_as_unchecked(site):
         "uplink": (1, 1),
         "vlan": (3, 3),
         "gateway": (2, 2),
+        "next-hop": (2, 2),
     }
     assert counts(status(intent_of("three-hosts"), [DEAD_HOST]))["tunnel"] == (2, 2)
 

@@ -4,8 +4,11 @@ import pytest
 
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
+from tests.support.simulation.compiled import allocated, compiled_with_ports
+from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.other_hosts import missing_host
+from vswitchctl.diagnostics.health.part_counts import count_hidden_parts
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.gateway_layout import gateways_of
@@ -16,9 +19,9 @@ from vswitchctl.features.routing.health import judge_next_hops
 from vswitchctl.features.routing.next_hop_prober import address_of
 from vswitchctl.model.document.nat import EXHAUSTED_RULE
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import NextHopProbe
-from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, uplink_cause
+from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, uplink_cause, vlan_cause
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.load import load, load_text
@@ -53,6 +56,40 @@ def test_a_dead_uplink_explains_a_next_hop_only_on_its_own_host():
     views = [DEAD_UPLINK, next_hop_view("hv3", replies=False)]
     assert len(group_faults([*views, next_hop_view("hv1", replies=True)])) == 1
     assert len(group_faults([*views, next_hop_view("hv1", replies=False)])) == 2
+
+
+def broken_vlan(*explained_by):
+    cause = vlan_cause("site", "web")
+    return HealthView(
+        host="hv1", kind="vlan", name="web", health=Health.DOWN, cause=cause, explained_by=explained_by
+    )
+
+
+@pytest.mark.parametrize("peer", [DEAD_UPLINK, silent_host("hv3", Unreachable("no reply"))])
+def test_a_vlan_that_fails_towards_a_lost_peer_does_not_explain_a_next_hop(peer):
+    views = [peer, broken_vlan(peer.cause), next_hop_view("hv1", replies=False)]
+    assert {problem.kind for problem in group_faults(views)} == {peer.kind, "next-hop"}
+
+
+def test_a_vlan_that_the_lan_does_not_carry_explains_a_next_hop():
+    views = [broken_vlan(DEAD_UPLINK.cause), next_hop_view("hv1", replies=False)]
+    assert [problem.kind for problem in group_faults(views)] == ["vlan"]
+
+
+MORE_ROUTES = (
+    "{to: 10.7.0.0/16, via: 10.1.0.254}, "  # The default route has the same next hop.
+    "{to: 10.8.0.0/16, via: 10.1.0.253, mac: '02:00:00:00:00:09'}, "
+    "{to: 10.9.0.0/16, via: 10.1.0.13}, "  # This is the namespace web-3 on hv3.
+)
+
+
+@pytest.mark.parametrize(("host", "expected"), [("hv1", 3), ("hv3", 4)])
+def test_a_dead_host_counts_as_many_next_hops_as_it_would_probe(host, expected):
+    text = (TOPOLOGIES / "site.yaml").read_text().replace("routes: [", f"routes: [{MORE_ROUTES}")
+    stored = allocated(load_text(text).require())
+    probes = compiled_with_ports(stored, Facts(host=host)).next_hop_probes
+    hidden = count_hidden_parts([silent_host(host, Unreachable("no reply"))], {"site": stored})
+    assert hidden["next-hop"] == len({(probe.owner, address_of(probe)) for probe in probes}) == expected
 
 
 def test_a_bridge_that_cannot_be_read_does_not_make_a_next_hop_dead():
