@@ -41,7 +41,7 @@ def _merge_hosts(warnings: Iterable[str]) -> list[str]:
             hosts_by_text.setdefault(match["text"], []).append(match["host"])
         else:
             hosts_by_text.setdefault(warning, [])
-    return [f"{', '.join(hosts)}: {text}" if hosts else text for text, hosts in hosts_by_text.items()]
+    return [f"{', '.join(sorted(hosts))}: {text}" if hosts else text for text, hosts in hosts_by_text.items()]
 
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:

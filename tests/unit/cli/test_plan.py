@@ -106,9 +106,9 @@ def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture
 
 def test_a_warning_of_several_hosts_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
     warnings = (
-        "hv1: nodes/a: it is lost",
-        "hv1: no libvirt",
         "hv2: nodes/a: it is lost",
+        "hv1: no libvirt",
+        "hv1: nodes/a: it is lost",
         "nodes/b: it is lost",
     )
     show_plan(PlanView(topology="shop", generation=0, changes=(), warnings=warnings))
