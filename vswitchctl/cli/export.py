@@ -40,8 +40,8 @@ def export(
     The output keeps the comments and the layout of the YAML file that was last applied. Changes from the web
     UI, the REST API and commands such as 'acl set' appear as edits of that file.
 
-    The comment of a deleted rule stays on a line of its own, and a YAML alias is written out if its value
-    no longer equals that of its anchor.
+    The comment of a deleted rule or node stays on a line of its own, and a YAML alias is written out if its
+    value no longer equals that of its anchor.
     """
     with context.client(ctx) as client:
         destroyed = generation is not None
@@ -61,5 +61,6 @@ def export(
     if view.standalone_nodes:
         note_line(
             f"the file omits {counted(len(view.standalone_nodes), 'node')} that 'node set' has added; "
-            "applying the file keeps such nodes"
+            "applying the file keeps such nodes, but cannot create them again. To make the file complete, "
+            "copy them into it from 'vswitchctl node show'"
         )

@@ -168,7 +168,7 @@ class TopologyStore(IntentClient):
                 return EncryptedText()
             is_earlier = row.number != generation
             if not self._connection.updated.wait_for(lambda: self.connected, self._connection.timeout):
-                raise self._connection.unreachable()
+                raise self._connection.unreachable("The stored file cannot be read in this state")
             server = replica.server
         with replica.identity.shown():
             text = select_text(server, str(row.uuid))
