@@ -176,16 +176,8 @@ def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]
             for hop in outside_hops(topology, network)
         )
 
-    yield (
-        "next-hop",
-        len(
-            {
-                (name, network, via)
-                for name, network, via, mac in hops
-                if network and is_probed(network, via, mac)
-            }
-        ),
-    )
+    probed = {(name, net, via) for name, net, via, mac in hops if net and is_probed(net, via, mac)}
+    yield "next-hop", len(probed)
 
 
 HOOKS = HealthHooks(_create, _declared_parts)
