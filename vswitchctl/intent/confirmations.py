@@ -7,9 +7,9 @@ change also insert or delete that row.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, TypeVar
 
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.concurrent_writes import refuse_outdated
@@ -19,6 +19,8 @@ from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import CONFIRMATION
 from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import Unconfirmed
+
+T = TypeVar("T")
 
 
 class ConfirmCommand(UserWrite):
@@ -55,6 +57,18 @@ def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed |
     The version must match, because older releases of vswitchctl leave stale confirmation rows behind.
     """
     return next((pending for pending in unconfirmed(tables) if pending[:2] == (topology, generation)), None)
+
+
+def read_with_unconfirmed(
+    read: Callable[[], T], list_unconfirmed: Callable[[], Iterable[Unconfirmed]]
+) -> tuple[T, tuple[Unconfirmed, ...]]:
+    """Return the result of `read`, and the changes that were unconfirmed just before or just after it.
+
+    A change can be stored or rolled back at any time, so with only one list it could look confirmed.
+    """
+    earlier = list_unconfirmed()
+    result = read()
+    return result, (*earlier, *list_unconfirmed())
 
 
 def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:

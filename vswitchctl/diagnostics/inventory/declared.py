@@ -36,6 +36,7 @@ from vswitchctl.diagnostics.inventory.views import (
     topology_view,
 )
 from vswitchctl.errors import NotFound
+from vswitchctl.intent.confirmations import read_with_unconfirmed
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
@@ -95,14 +96,9 @@ class DeclaredService:
         return self._build_details(self._each, everywhere)
 
     def _with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
-        """Read topologies together with the times by which their generations must be confirmed.
-
-        A generation without a deadline counts as confirmed. The deadlines are therefore read both before and
-        after, so that a generation that is stored or rolled back in between keeps its own.
-        """
-        earlier = self._declared.unconfirmed()
-        intent = read()
-        return intent, {change[:2]: change.until for change in (*earlier, *self._declared.unconfirmed())}
+        """Read topologies together with the times by which their generations must be confirmed."""
+        intent, waiting = read_with_unconfirmed(read, self._declared.unconfirmed)
+        return intent, {change[:2]: change.until for change in waiting}
 
     def _build_details(
         self, read: Callable[[], list[Stored]], everywhere: bool

@@ -16,6 +16,7 @@ from vswitchctl.errors import ApplyError, Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.features.acl.audit.records import Record, RecordFiles, record_cookie
 from vswitchctl.features.dns_rules.views import recent_names
+from vswitchctl.intent.confirmations import read_with_unconfirmed
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import CountedFlow, cookie
@@ -128,14 +129,11 @@ class Recorder(Worker, Watcher):
         self._bridges |= auditing
         if not self._records and not self._bridges:
             return
-        # A change can be applied or rolled back at any time, so check before and after reading the intent.
-        earlier = self._store.unconfirmed()
-        intent = self._store.read()
-        later = self._store.unconfirmed()
+        intent, waiting = read_with_unconfirmed(self._store.read, self._store.unconfirmed)
         if topology in intent and topology not in last_pass.outcomes:
             raise Unreachable(f"the daemon has not applied topology '{topology}' yet", "try again later")
         self._forget_former_holders(intent)
-        self._forget_ended_audits(intent, {change.topology for change in (*earlier, *later)})
+        self._forget_ended_audits(intent, {change.topology for change in waiting})
         audited = {
             record_cookie(name, end): (
                 holder_of(stored.topology, Section.INTERFACES.id(end)),
