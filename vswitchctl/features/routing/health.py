@@ -168,13 +168,16 @@ def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]
         if (hosts.get(split_end(end)[0]) or stored.home) == host
         for text in interface.ip
     }
+    local_macs = {
+        (network, hop.mac)
+        for network in {network for _, network, _, _ in hops if network}
+        for hop in outside_hops(topology, network)
+        if hop.uplink in uplinks and uplinks[hop.uplink].host == host
+    }
 
     def is_probed(network: str, via: str, mac: str | None) -> bool:
         number = mac_number(mac or topology.next_hop_mac(network, via))
-        return (network, via) in local_addresses or any(
-            hop.mac == number and hop.uplink in uplinks and uplinks[hop.uplink].host == host
-            for hop in outside_hops(topology, network)
-        )
+        return (network, via) in local_addresses or (network, number) in local_macs
 
     probed = {(name, net, via) for name, net, via, mac in hops if net and is_probed(net, via, mac)}
     yield "next-hop", len(probed)
