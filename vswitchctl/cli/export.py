@@ -40,8 +40,8 @@ def export(
     The output keeps the comments and the layout of the YAML file that was last applied. Changes from the web
     UI, the REST API and commands such as 'acl set' appear as edits of that file.
 
-    The comment of a deleted rule or node stays on a line of its own, and a YAML alias is written out if its
-    value no longer equals that of its anchor.
+    When you delete a rule or a node, the file keeps the comment as a separate line. If a change makes a YAML
+    alias differ from the anchor, the file shows the full value in place of the alias.
     """
     with context.client(ctx) as client:
         destroyed = generation is not None
