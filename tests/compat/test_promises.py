@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.promises.comparison import broken_promises
 from tests.support.promises.interfaces import current_promises
-from tests.support.promises.promise_list import COMPAT, read_promises, read_releases
+from tests.support.promises.promise_list import COMPAT, FORMATS, read_promises, read_releases
 
 
 def test_the_code_keeps_every_released_promise() -> None:
@@ -25,5 +25,5 @@ def test_the_list_has_promises_of_every_kind() -> None:
 
 def test_the_lists_and_the_folders_name_the_same_releases() -> None:
     folders = {path.name for path in COMPAT.iterdir() if path.is_dir() and path.name[0] != "_"}
-    assert folders == read_releases().keys()
+    assert folders == {*read_releases(), FORMATS.name}
     assert set(read_promises().values()) <= folders

@@ -12,25 +12,32 @@ from typing import Any
 
 import pytest
 
-from tests.support.promises.promise_list import COMPAT, read_releases
+from tests.support.promises.promise_list import COMPAT, database_folders, read_releases
 from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load
 
-release = pytest.mark.parametrize(
-    "release", [COMPAT / name for name in read_releases()], ids=lambda path: path.name
-)
+STORED_FORMATS = [f"1.{minor}.0" for minor in range(19, 31)]
+"""Every format of the intent database that a user can have."""
 
 
 def read(path: Path) -> Any:
     return json.loads(path.read_text(encoding="utf-8"))
 
 
-@release
-def test_released_topology_files_load(release: Path) -> None:
-    for file in sorted((release / "topologies").iterdir()):
+def test_every_stored_format_has_a_recorded_database() -> None:
+    recorded = set()
+    for folder in database_folders():
+        first_record = (folder / "state" / "intent.db").read_bytes().splitlines()[1]  # See ovsdb(5).
+        recorded.add(json.loads(first_record)["version"])
+    assert sorted(recorded) == STORED_FORMATS
+
+
+@pytest.mark.parametrize("release", read_releases())
+def test_released_topology_files_load(release: str) -> None:
+    for file in sorted((COMPAT / release / "topologies").iterdir()):
         if not file.name.startswith("__"):
             assert load(file, run_python=True).require(), file.name
 
@@ -56,7 +63,7 @@ def opened(release: Path) -> Iterator[IntentDatabase]:
         shutil.rmtree(directory)
 
 
-@release
+@pytest.mark.parametrize("release", database_folders(), ids=lambda folder: folder.name)
 def test_stored_data_opens_whole(release: Path) -> None:
     with opened(release) as database:
         stored = database.read()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.promises.promise_list import COMPAT, read_releases
+from tests.support.promises.promise_list import database_folders
 from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema, send_request
 from vswitchctl.drivers.processes.embedded import Embedded
@@ -19,11 +19,11 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.settings import Settings
 
 
-@pytest.mark.parametrize("release", read_releases())
+@pytest.mark.parametrize("release", database_folders(), ids=lambda folder: folder.name)
 def test_an_upgrade_converts_the_served_database_and_a_way_back_is_refused(
-    tmp_path: Path, release: str
+    tmp_path: Path, release: Path
 ) -> None:
-    stored = COMPAT / release / "state" / "intent.db"
+    stored = release / "state" / "intent.db"
     released_schema = json.loads(stored.read_bytes().splitlines()[1])  # The first record, see ovsdb(5).
     settings = Settings(
         run_dir=tmp_path / "r", state_dir=tmp_path / "s", system_ovs_rundir=tmp_path / "none", host="vm"

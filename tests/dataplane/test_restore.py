@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client, lans
-from tests.support.promises.promise_list import COMPAT, read_releases
+from tests.support.promises.promise_list import database_folders
 from tests.support.waiting import until
 from vswitchctl.daemon.host_name import settle_name
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema, transact
@@ -246,14 +246,14 @@ def test_a_vm_that_joins_during_the_restore_is_not_overlooked(old, fresh, file, 
     assert len(fresh.restore(old.backup(file)).reserved) == ADDRESSES - 1
 
 
-@pytest.mark.parametrize("release", read_releases())
+@pytest.mark.parametrize("release", database_folders(), ids=lambda folder: folder.name)
 def test_the_database_of_each_release_runs_on_a_host_with_another_name(fresh, release, monkeypatch):
     unnamed = Settings(run_dir=fresh.server.settings.run_dir, state_dir=fresh.server.settings.state_dir)
     monkeypatch.setattr(socket, "gethostname", lambda: "replacement")
-    _, result = Restore(unnamed.renewed(), COMPAT / release / "state/intent.db").run()
+    _, result = Restore(unnamed.renewed(), release / "state/intent.db").run()
     assert settle_name(unnamed.renewed(), is_standalone=True).host == result.host
     with fresh.on("hv1") as client:
         intent = until(client.read, "the topologies are there")
-    for shown in (COMPAT / release).glob("show-*.json"):
+    for shown in release.glob("show-*.json"):
         stored = intent[json.loads(shown.read_text())["document"]["name"]]
         assert stored.concerns(result.host), result.warnings

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from tests.support.paths import ROOT
 
 COMPAT = ROOT / "tests/compat"
+FORMATS = COMPAT / "formats"
 SEPARATOR = " | "
 EXISTS = "exists"
 REQUIRES_ONLY = "requires only"
@@ -59,6 +60,12 @@ def not_implied(promises: Iterable[Promise], by: set[Promise]) -> list[Promise]:
 def read_releases(directory: Path = COMPAT) -> dict[str, str]:
     """Return the version of each recorded release by the name of its folder, oldest first."""
     return dict(line.split() for line in _read_lines(directory / "releases.txt"))
+
+
+def database_folders() -> list[Path]:
+    """Return the folders with a recorded database: those of the releases, and of the formats between them."""
+    releases = [COMPAT / name for name in read_releases()]
+    return releases + sorted(FORMATS.iterdir())
 
 
 def read_promises(directory: Path = COMPAT) -> dict[Promise, str]:
