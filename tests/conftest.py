@@ -19,6 +19,7 @@ pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
     "tests.support.tiers",
     "tests.support.datapaths",
+    "tests.support.units",
     "tests.support.daemon.sharing",
     "tests.support.soak.options",
 ]

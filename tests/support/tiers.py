@@ -1,42 +1,16 @@
-"""A pytest plugin that puts each test into one tier, and splits a run into shards.
+"""A pytest plugin that puts each test into one tier.
 
 The marker of a test (`quick`, `default` or `full`) names the smallest tier that includes the test.
 `--tier` selects a tier together with the tiers before it. CONTRIBUTING.md says what belongs in each tier.
 """
 
-import zlib
-
 import pytest
 
-TIERS = ("quick", "default", "full")
-
-QUICK_FOLDERS = ("unit", "golden", "compat")
-"""A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
+from scripts.runner.units import QUICK_FOLDERS, TIERS
 
 
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=TIERS, default="full", help="Run this tier and the tiers before it.")
-    parser.addoption(
-        "--shard",
-        type=parse_shard,
-        metavar="N/COUNT",
-        help="Split the files into COUNT groups, and run group N.",
-    )
-
-
-def parse_shard(text):
-    number, count = map(int, text.split("/"))
-    if not 1 <= number <= count:
-        raise ValueError(text)
-    return number, count
-
-
-def pytest_ignore_collect(collection_path, config):
-    if config.option.shard and collection_path.match("test_*.py"):
-        number, count = config.option.shard
-        if zlib.crc32(collection_path.name.encode()) % count != number - 1:
-            return True
-    return None
 
 
 def declared_tier(item):

@@ -1,10 +1,12 @@
-"""The tiers and shards of the test suite leave no test out, and the runner reports every failure."""
+"""The tiers and units of the test suite leave no test out."""
 
+import json
 import subprocess
 import sys
 
 import pytest
 
+from scripts.runner.units import Unit
 from tests.support.paths import ROOT
 
 SUITE = {
@@ -17,17 +19,25 @@ SUITE = {
 
 def collect(directory, files, *options):
     for name, text in files.items():
-        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(f"import pytest\n{text}")
-    command = [sys.executable, "-m", "pytest", "-p", "tests.support.tiers", "--collect-only", "-q"]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-ptests.support.tiers",
+        "-ptests.support.units",
+        "--collect-only",
+        "-q",
+    ]
     environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(
         [*command, *options], cwd=directory, env=environment, capture_output=True, text=True, check=False
     )
 
 
-def selected(directory, *options):
-    lines = collect(directory, SUITE, *options).stdout.splitlines()
+def selected(directory, files, *options):
+    lines = collect(directory, files, *options).stdout.splitlines()
     return sorted(line.partition("::test_")[2] for line in lines if "::test_" in line)
 
 
@@ -40,13 +50,32 @@ def selected(directory, *options):
     ],
 )
 def test_a_tier_includes_the_tiers_before_it(tmp_path, tier, names):
-    assert selected(tmp_path, "--tier", tier) == names
+    assert selected(tmp_path, SUITE, "--tier", tier) == names
 
 
-def test_each_test_is_in_exactly_one_shard(tmp_path):
-    shards = [selected(tmp_path, "--shard", f"{number}/2") for number in (1, 2)]
-    assert all(shards)
-    assert sorted(shards[0] + shards[1]) == ["browser", "ping", "rate", "unit", "unmarked"]
+def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):
+    files = {
+        "tests/multihost/test_a.py": "def test_plain(): pass\n"
+        "@pytest.mark.default\n@pytest.mark.both_datapaths\ndef test_both(): pass\n"
+        "@pytest.mark.alone\n@pytest.mark.both_datapaths\ndef test_rate(): pass\n",
+        "tests/kernel/test_b.py": "@pytest.mark.both_datapaths\ndef test_module(): pass\n"
+        "@pytest.mark.debian_kernel\ndef test_kvm(): pass\n",
+    }
+    collect(tmp_path, files, "--unit-list=units")
+    runs = []
+    for fields in json.loads((tmp_path / "units").read_text()):
+        unit = Unit(*fields)
+        names = selected(tmp_path, files, f"--unit={unit.name}")
+        runs += [(name, unit.datapath, unit.tier, unit.alone) for name in names]
+    assert sorted(runs) == [
+        ("both", "kernel", "full", False),
+        ("both", "userspace", "default", False),
+        ("kvm", "debian-kernel", "full", False),
+        ("module", "kernel", "full", False),
+        ("plain", "userspace", "full", False),
+        ("rate", "kernel", "full", True),
+        ("rate", "userspace", "full", True),
+    ]
 
 
 def test_a_measurement_in_the_default_tier_is_refused(tmp_path):
@@ -54,41 +83,3 @@ def test_a_measurement_in_the_default_tier_is_refused(tmp_path):
     result = collect(tmp_path, {"system/test_rate.py": text})
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
     assert "system/test_rate.py::test_rate is in the default tier" in result.stderr
-
-
-def test_the_runner_reports_a_section_when_it_ends_and_does_not_repeat_a_failure(tmp_path):
-    script = f"""
-        set -euo pipefail
-        log_directory=.
-        . {ROOT}/scripts/sections
-        section slow timeout 60 sh -c 'until grep -q "FAILED  broken" output; do sleep 0.1; done'
-        section broken sh -c 'echo run >>runs; echo the reason; exit 3'
-        finish_sections
-    """
-    with (tmp_path / "output").open("w") as output:
-        result = subprocess.run(["bash", "-c", script], cwd=tmp_path, stdout=output, check=False)
-    text = (tmp_path / "output").read_text()
-    assert result.returncode == 1
-    assert text.index("the reason") < text.index("FAILED  broken") < text.index("passed  slow")
-    assert text.endswith("sections: 1 passed, 1 failed\n")
-    assert (tmp_path / "runs").read_text() == "run\n"
-
-
-@pytest.mark.parametrize(
-    ("names", "ran", "code"),
-    [("", "abc", 0), ("'a, part 1' c", "ac", 0), ("b 'a, part 2'", "b", 1)],
-)
-def test_the_runner_runs_only_the_selected_sections_and_fails_for_an_unknown_one(tmp_path, names, ran, code):
-    script = f"""
-        set -euo pipefail
-        log_directory=. selected_sections=({names})
-        . {ROOT}/scripts/sections
-        section 'a, part 1' touch a.ran
-        section_alone b touch b.ran
-        section c touch c.ran
-        finish_sections
-    """
-    result = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert result.returncode == code
-    assert "".join(sorted(path.stem for path in tmp_path.glob("*.ran"))) == ran
-    assert ("no section 'a, part 2'" in result.stdout) == bool(code)

@@ -1,0 +1,167 @@
+"""Runs a tier of the checks and tests. `scripts/test` prepares the machine, and describes the options."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import math
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from scripts.runner.batches import Pool
+from scripts.runner.budget import cost, earlier_failures, run_within_budget
+from scripts.runner.record import Record, default_directory
+from scripts.runner.trees import tree_id, working_tree
+from scripts.runner.units import ROOT, SCRIPTS, TIERS, Unit, command_for
+
+PASSED: Final = 0
+FAILED: Final = 1
+INCOMPLETE: Final = 3
+SECONDS_FOR_THE_END: Final = 5
+REASON_LINE: Final = re.compile(
+    r"^(?:E   |FAILED |ERROR |left behind by |  (?:link|process|network \w+): ).*", re.M
+)
+
+
+def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/test", usage="see scripts/test --help")
+    parser.add_argument("--tier", choices=TIERS, default="default")
+    parser.add_argument("--budget", type=float, default=math.inf)
+    parser.add_argument("--resume", action="store_true")
+    parser.add_argument("--only", action="append", default=[])
+    parser.add_argument("--record", type=Path, default=default_directory())
+    parser.add_argument("--save-durations", action="store_true")
+    parser.add_argument("--spent", type=float, default=0, help="the seconds that the installation has taken")
+    return parser.parse_args(arguments)
+
+
+def list_units(file: Path) -> list[Unit]:
+    """Return the scripts, and the units that pytest finds in all folders."""
+    command = [
+        "python",
+        "-m",
+        "pytest",
+        "--collect-only",
+        "-qq",
+        "--datapath=userspace",
+        f"--unit-list={file}",
+    ]
+    listing = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    if listing.returncode:
+        sys.exit(f"{listing.stdout}{listing.stderr}test: pytest cannot collect the tests; see above.")
+    return [*SCRIPTS, *(Unit(*fields) for fields in json.loads(file.read_text()))]
+
+
+def required_units(units: Sequence[Unit], options: argparse.Namespace) -> list[Unit]:
+    """Return the units without which the run is incomplete."""
+    in_tier = [unit for unit in units if TIERS.index(unit.tier) <= TIERS.index(options.tier)]
+    for text in options.only:
+        if not any(text in unit.name for unit in in_tier):
+            sys.exit(f"test: no unit of the {options.tier} tier has '{text}' in its name.")
+    if options.only:
+        return [unit for unit in in_tier if any(text in unit.name for text in options.only)]
+    return in_tier
+
+
+def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
+    """Run the units that the options ask for, print the summary, and return the exit code."""
+    tree = working_tree(pool.root)
+    has_budget = options.budget != math.inf
+    if not tree and (has_budget or options.resume):
+        sys.exit("test: --budget and --resume need a Git checkout, to see which files have changed.")
+    identifier = tree_id(tree)
+    required = required_units(units, options)
+    if options.resume:
+        earlier = {result.unit: result.passed for result in pool.record.results if result.tree == identifier}
+        pool.outcomes = {unit: earlier[unit.name] for unit in required if unit.name in earlier}
+        pool.say("resumed", f"{len(pool.outcomes)} of {len(required)} units have a result for these files.")
+    waiting = [unit for unit in required if unit not in pool.outcomes]
+    slow = [unit for unit in waiting if unit.tier == "full"]
+    if has_budget and options.tier == "default" and not options.only:
+        slow = [unit for unit in units if unit.tier == "full"]
+        required += earlier_failures(slow, pool.record)
+    try:
+        pool.run(unit for unit in waiting if unit.tier != "full")
+        if has_budget and options.tier == "default":
+            run_within_budget(pool, slow, identifier)
+        else:
+            pool.run(slow)
+    except KeyboardInterrupt:
+        required += slow
+    return summarize(pool, set(required), identifier, options.tier)
+
+
+def summarize(pool: Pool, required: set[Unit], tree: str, tier: str) -> int:
+    failed = sorted(unit for unit, passed in pool.outcomes.items() if not passed)
+    missing = required - pool.outcomes.keys()
+    _print_failures(pool, failed, tree)
+    is_same_tree = tree_id(working_tree(pool.root)) == tree
+    if not is_same_tree:
+        print("Files changed during the run, so the results do not all concern the same code.")
+    if missing:
+        minutes = sum(cost(unit, pool.record) for unit in missing) / 60
+        print(f"{len(missing)} units have no result, and take about {minutes:.0f} minutes. Use --resume.")
+    print(f"units: {len(pool.outcomes) - len(failed)} passed, {len(failed)} failed")
+    if failed:
+        pool.say("FAILED", f"The logs are in {pool.log_directory}.")
+        return FAILED
+    if missing or (tier == "full" and not is_same_tree):
+        pool.say("INCOMPLETE", "Nothing has failed so far.")
+        return INCOMPLETE
+    pool.say("PASSED", f"The logs, with the duration of each test, are in {pool.log_directory}.")
+    return PASSED
+
+
+def _print_failures(pool: Pool, failed: Sequence[Unit], tree: str) -> None:
+    print()
+    for log in sorted({pool.logs[unit] for unit in failed if unit in pool.logs}):
+        text = log.read_text(errors="replace")
+        reasons = REASON_LINE.findall(text)[:60] or text.splitlines()[-20:]
+        print(f"From {log}:", *(line[:300] for line in reasons), sep="\n")
+    for unit in failed:
+        print(f"failed: {unit.name}" if unit in pool.logs else f"failed in an earlier run: {unit.name}")
+    failed_once = {result.unit for result in pool.record.results if result.tree == tree and not result.passed}
+    for unit, passed in pool.outcomes.items():
+        if passed and unit.name in failed_once:
+            print(f"passed only when it was repeated: {unit.name}")
+
+
+def save_durations(record: Record, units: Sequence[Unit]) -> None:
+    record.save_durations(units)
+    for tier in TIERS:
+        in_tier = [unit for unit in units if unit.tier == tier]
+        measured = list(filter(record.is_measured, in_tier))
+        minutes = sum(cost(unit, record) for unit in measured) / 60
+        print(
+            f"{tier}: {len(measured)} of {len(in_tier)} units have a duration, and add {minutes:.1f} minutes"
+        )
+
+
+def main() -> int:
+    options = parse_options(sys.argv[1:])
+    started = time.monotonic() - options.spent
+    deadline = started + 60 * options.budget - SECONDS_FOR_THE_END
+    # A job in the background of a shell ignores SIGINT, and so would the tests that send it: signal(7).
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
+    logs = ROOT / "build/test-logs" / time.strftime("%Y%m%d-%H%M%S")
+    for old in sorted(logs.parent.glob("2*"))[:-20]:
+        shutil.rmtree(old, ignore_errors=True)
+    logs.mkdir(parents=True)
+    record = Record(options.record, ROOT / "tests/durations.txt")
+    units = list_units(logs / "units")
+    if options.save_durations:
+        save_durations(record, units)
+        return PASSED
+    return run(Pool(record, ROOT, logs, command_for, started, deadline), units, options)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

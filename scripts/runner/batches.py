@@ -1,0 +1,172 @@
+"""Runs units in batches, several at a time, and records each unit as soon as it ends.
+
+The units of a batch share one process, and with it a daemon, a lab or a kernel.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from scripts.runner.record import Record
+from scripts.runner.trees import working_tree
+from scripts.runner.units import Unit
+
+SLOTS: Final = len(os.sched_getaffinity(0)) + 1
+"""A batch spends part of its time waiting. With even more batches at once, tests exceed their time limits."""
+
+SHORTEST_BATCH_SECONDS: Final = 30
+LONGEST_BATCH_SECONDS: Final = 300
+MARGIN: Final = 1.2
+"""A batch starts only if it can take this many times its estimate and still end before the deadline."""
+
+DURATION_LINE: Final = re.compile(r"^[0-9.]+s (setup|call|teardown) .*\n", re.MULTILINE)
+
+
+class Batch:
+    """A running process. Its whole process group ends with the runner, even if the runner is killed."""
+
+    def __init__(self, units: list[Unit], command: list[str], root: Path, directory: Path, tree: str) -> None:
+        self.units = units
+        self.tree = tree
+        self.log = directory / "log"
+        self.started = time.monotonic()
+        self.unfinished = {unit.name: unit for unit in units}
+        self._report = directory / "report"
+        guard = ["sh", "-c", "read line; kill -KILL 0"]
+        self._guard = subprocess.Popen(guard, stdin=subprocess.PIPE, process_group=0)
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(
+                command,
+                cwd=root,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                process_group=self._guard.pid,
+            )
+
+    def new_results(self) -> list[tuple[Unit, bool, float]]:
+        """Return each unit that has ended since the last call, whether it passed, and its seconds."""
+        text = self._report.read_text() if self._report.exists() else ""
+        results = []
+        for line in text.split("\n")[:-1]:  # The last part is empty, or is still being written.
+            name, passed, seconds = json.loads(line)
+            if name in self.unfinished:
+                results.append((self.unfinished.pop(name), passed, seconds))
+        return results
+
+    def stop(self) -> None:
+        self._guard.communicate()
+        self.process.wait()
+
+
+@dataclass
+class Pool:
+    """The batches of one run. `outcomes` says for each unit that has ended whether it passed."""
+
+    record: Record
+    root: Path
+    log_directory: Path
+    command_for: Callable[[Sequence[Unit], Path], list[str]]
+    started: float
+    deadline: float
+    outcomes: dict[Unit, bool] = field(default_factory=dict)
+    logs: dict[Unit, Path] = field(default_factory=dict)
+    _running: list[Batch] = field(default_factory=list)
+    _batch_count: int = 0
+
+    def seconds_left(self) -> float:
+        return self.deadline - time.monotonic()
+
+    def fits(self, unit: Unit, seconds_before: float = 0) -> bool:
+        seconds = unit.start_seconds + seconds_before + self.record.seconds(unit)
+        return MARGIN * seconds < self.seconds_left()
+
+    def run(self, units: Iterable[Unit]) -> None:
+        """Run the units that fit before the deadline. Long ones start first, so no core idles at the end."""
+        ordered = sorted(units, key=self.record.seconds, reverse=True)
+        try:
+            self._run_queue([unit for unit in ordered if unit.alone], slots=1)
+            self._run_queue([unit for unit in ordered if not unit.alone], SLOTS)
+        finally:
+            for batch in self._running:
+                batch.stop()
+                self._store_results(batch)
+                self.say("stopped", _describe(list(batch.unfinished.values()) or batch.units))
+            self._running.clear()
+
+    def say(self, word: str, text: str) -> None:
+        minutes, seconds = divmod(int(time.monotonic() - self.started), 60)
+        print(f"[{minutes:2}:{seconds:02}] {word:7} {text}", flush=True)
+
+    def _run_queue(self, queue: list[Unit], slots: int) -> None:
+        while (queue or self._running) and self.seconds_left() > 0:
+            queue[:] = filter(self.fits, queue)
+            while queue and len(self._running) < slots:
+                self._start(self._take_batch(queue, slots))
+            time.sleep(0.2)
+            for batch in list(self._running):
+                self._poll(batch)
+
+    def _take_batch(self, queue: list[Unit], slots: int) -> list[Unit]:
+        """Remove the next batch from the queue. Batches get shorter as the queue does."""
+        share = sum(map(self.record.seconds, queue)) / slots
+        limit = min(max(share, SHORTEST_BATCH_SECONDS), LONGEST_BATCH_SECONDS)
+        units = [queue.pop(0)]
+        seconds = self.record.seconds(units[0])
+        for unit in list(queue):
+            total = seconds + self.record.seconds(unit)
+            if unit.group == units[0].group and total <= limit and self.fits(unit, seconds):
+                queue.remove(unit)
+                units.append(unit)
+                seconds = total
+        return units
+
+    def _start(self, units: list[Unit]) -> None:
+        self._batch_count += 1
+        directory = self.log_directory / str(self._batch_count)
+        directory.mkdir(parents=True)
+        tree = self.record.add_tree(working_tree(self.root))
+        self._running.append(Batch(units, self.command_for(units, directory), self.root, directory, tree))
+        self.say("started", _describe(units))
+
+    def _poll(self, batch: Batch) -> None:
+        code = batch.process.poll()
+        self._store_results(batch)
+        if code is None:
+            return
+        batch.stop()
+        self._running.remove(batch)
+        seconds = time.monotonic() - batch.started
+        for unit in batch.unfinished.values():  # A script writes no report, and a test can crash pytest.
+            self._store(batch, unit, unit.is_script and code == 0, seconds)
+        if code != 0 and all(self.outcomes[unit] for unit in batch.units):
+            for unit in batch.units:  # One of them has left something behind.
+                self._store(batch, unit, False, seconds)
+        if all(self.outcomes[unit] for unit in batch.units):
+            self.say("passed", f"{_describe(batch.units)} in {seconds:.0f} s")
+        else:
+            print(DURATION_LINE.sub("", batch.log.read_text(errors="replace")))
+            self.say("FAILED", f"{_describe(batch.units)} in {seconds:.0f} s, with exit code {code}")
+
+    def _store_results(self, batch: Batch) -> None:
+        for unit, passed, seconds in batch.new_results():
+            self._store(batch, unit, passed, seconds)
+
+    def _store(self, batch: Batch, unit: Unit, passed: bool, seconds: float) -> None:
+        self.record.add(unit, batch.tree, passed, seconds)
+        self.outcomes[unit] = passed
+        self.logs[unit] = batch.log
+
+
+def _describe(units: Sequence[Unit]) -> str:
+    if len(units) == 1:
+        return units[0].name
+    return f"{units[0].name} and {len(units) - 1} more"

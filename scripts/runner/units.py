@@ -1,0 +1,113 @@
+"""The units into which the checks and tests are divided, and the commands that run them."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+ROOT: Final = Path(__file__).parents[2]
+TIERS: Final = ("quick", "default", "full")
+USERSPACE: Final = "userspace"
+KERNEL: Final = "kernel"
+DEBIAN_KERNEL: Final = "debian-kernel"
+
+QUICK_FOLDERS: Final = ("unit", "golden", "compat")
+"""A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
+
+
+@dataclass(frozen=True, order=True)
+class Unit:
+    """A script, or those tests of one file that share a tier, a datapath and the marker `alone`."""
+
+    path: str
+    tier: str
+    datapath: str = USERSPACE
+    alone: bool = False
+
+    @property
+    def name(self) -> str:
+        words = [self.tier, self.datapath]
+        if self.alone:
+            words.append("alone")
+        return f"{self.path} ({', '.join(words)})"
+
+    @property
+    def is_script(self) -> bool:
+        return self.path.startswith("scripts/")
+
+    @property
+    def is_for_releases(self) -> bool:
+        """Check whether a run with a budget takes this unit only after its inputs have changed."""
+        if self.is_script:
+            return self.tier == "full"
+        return self.datapath == DEBIAN_KERNEL or self.path.startswith(("tests/bench/", "tests/installation/"))
+
+    @property
+    def group(self) -> tuple[str, str, str, bool]:
+        """Return what the units of one process must have in common. Each folder has its own fixtures."""
+        if self.is_script:
+            return self.path, self.tier, self.datapath, self.alone
+        folder = self.path.split("/")[1]
+        if folder in QUICK_FOLDERS:
+            return "unit", "", self.datapath, self.alone
+        return folder, self.tier, self.datapath, self.alone
+
+    @property
+    def start_seconds(self) -> float:
+        """Estimate how long a process needs before it runs this unit's first test."""
+        if self.path.startswith("tests/acceptance/") and self.tier == "full":
+            return 120
+        return {USERSPACE: 5, KERNEL: 45, DEBIAN_KERNEL: 300}[self.datapath]
+
+
+SCRIPTS: Final = (
+    Unit("scripts/lint", "quick"),
+    Unit("scripts/page --check", "quick"),
+    Unit("scripts/lowest", "full"),
+    Unit("scripts/other-debian", "full"),
+    Unit("scripts/try-package", "full"),
+)
+
+
+def command_for(units: Sequence[Unit], directory: Path) -> list[str]:
+    """Return the command for units of one group. Tests write their results to `report` in the directory."""
+    first = units[0]
+    if first.is_script:
+        return shlex.split(first.path)
+    pytest = ["python", "-m", "pytest", "--durations=0", *sorted({unit.path for unit in units})]
+    pytest += [f"--unit={unit.name}" for unit in units]
+    if first.datapath != USERSPACE:
+        machine = [
+            "scripts/kernel-vm",
+            *_kernel_options(first),
+            "--seconds",
+            "14400",
+            "--out",
+            str(directory),
+        ]
+        return [*machine, "scripts/isolated", *pytest, "--datapath=kernel", "--unit-report=/out/report"]
+    pytest += ["--datapath=userspace", f"--unit-report={directory / 'report'}"]
+    # The tests of the installation are not isolated, because pip and npm download packages.
+    if os.geteuid() != 0 or first.path.startswith("tests/installation/"):
+        return pytest
+    if first.path.startswith("tests/acceptance/"):
+        option = "--site" if first.tier == "full" else ""
+        return [
+            "sh",
+            "-c",
+            f'scripts/prepare-installed {option} && exec scripts/isolated "$@"',
+            "sh",
+            *pytest,
+        ]
+    return ["scripts/isolated", *pytest]
+
+
+def _kernel_options(unit: Unit) -> list[str]:
+    if unit.datapath == DEBIAN_KERNEL:
+        return []
+    # The default tier needs no conntrack zones, so it does not wait for the build of a kernel.
+    return ["--built-uml" if unit.tier == "full" else "--uml"]

@@ -1,0 +1,73 @@
+"""A pytest plugin through which `scripts/runner` lists the units, selects some, and learns their results."""
+
+import json
+from collections import Counter
+from dataclasses import astuple
+from pathlib import Path
+
+import pytest
+
+from scripts.runner.units import DEBIAN_KERNEL, KERNEL, USERSPACE, Unit
+from tests.support.tiers import declared_tier
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("scripts/runner")
+    group.addoption("--unit-list", type=Path, metavar="FILE", help="Write the collected units to this file.")
+    group.addoption("--unit", action="append", metavar="NAME", help="Run only the tests of these units.")
+    group.addoption("--unit-report", type=Path, metavar="FILE", help="Add a line when a unit has ended.")
+
+
+def units_of(item):
+    """Return the unit of a test for each datapath on which it runs."""
+    path = item.nodeid.partition("::")[0]
+    markers = {marker.name for marker in item.iter_markers()}
+    alone = "alone" in markers
+    if "debian_kernel" in markers:
+        return [Unit(path, "full", DEBIAN_KERNEL, alone)]
+    if path.startswith("tests/kernel/"):
+        return [Unit(path, declared_tier(item), KERNEL, alone)]
+    units = [Unit(path, declared_tier(item), USERSPACE, alone)]
+    if "both_datapaths" in markers and "userspace_only" not in markers:
+        units.append(Unit(path, "full", KERNEL, alone))
+    return units
+
+
+def pytest_collection_modifyitems(config, items):
+    if config.option.unit_list:
+        units = set()
+        for item in items:
+            units.update(units_of(item))
+        config.option.unit_list.write_text(json.dumps([astuple(unit) for unit in sorted(units)]))
+    if config.option.unit:
+        wanted = set(config.option.unit)
+        names = {}
+        for item in items:
+            for name in wanted.intersection(unit.name for unit in units_of(item)):
+                names[item.nodeid] = name
+        config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in names])
+        items[:] = [item for item in items if item.nodeid in names]
+        config.pluginmanager.register(UnitReport(config.option.unit_report, names))
+
+
+class UnitReport:
+    """Writes the result of a unit when its last test has ended, so that a killed run keeps it."""
+
+    def __init__(self, file, names):
+        self._file = file
+        self._names = names
+        self._tests_left = Counter(names.values())
+        self._seconds = Counter()
+        self._failed = set()
+
+    @pytest.hookimpl
+    def pytest_runtest_logreport(self, report):
+        name = self._names[report.nodeid]
+        self._seconds[name] += report.duration
+        if report.failed:
+            self._failed.add(name)
+        if report.when == "teardown":
+            self._tests_left[name] -= 1
+            if not self._tests_left[name]:
+                with self._file.open("a") as file:
+                    file.write(f"{json.dumps([name, name not in self._failed, self._seconds[name]])}\n")

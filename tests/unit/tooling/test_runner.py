@@ -1,0 +1,233 @@
+"""The runner reports every failure, resumes where it was killed, and chooses tests for a budget."""
+
+import math
+import os
+import subprocess
+import sys
+import time
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import pytest
+
+from scripts.runner.__main__ import FAILED, INCOMPLETE, PASSED, parse_options, run
+from scripts.runner.batches import Pool
+from scripts.runner.changes import affected_units, path_pattern, read_areas
+from scripts.runner.record import Record
+from scripts.runner.trees import working_tree
+from scripts.runner.units import SCRIPTS, Unit
+from tests.support.paths import ROOT
+from tests.support.waiting import until
+
+AREAS = """
+[nat]
+sources = "src/nat"
+tests = "system/nat system/nat_*"
+[cluster]
+sources = "src/cluster"
+tests = "system/cluster bench/*"
+"""
+TEST = """
+import os, pathlib, time, pytest
+{imports}
+@pytest.mark.{tier}
+def test_it():
+    with open("build/ran", "a") as file:
+        file.write("{name} ")
+    {body}
+"""
+
+
+class Project:
+    """A small repository with its own record. Each test notes its name in `build/ran`."""
+
+    def __init__(self, root):
+        self.root = root
+        self.units = []
+        self.write(".gitignore", "build\n__pycache__\n.pytest_cache\n")
+        self.write("tests/areas.toml", AREAS)
+        self.write("build/durations", "")
+        self.write("build/ran", "")
+        self.git("init", "-q")
+
+    def write(self, path, text):
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / path).write_text(text)
+
+    def git(self, *arguments):
+        identity = ("-c", "user.name=test", "-c", "user.email=test@localhost")
+        subprocess.run(["git", *identity, *arguments], cwd=self.root, check=True)
+
+    def commit(self):
+        self.git("add", ".")
+        self.git("commit", "-qm", "Add the files")
+
+    def add(self, name, body="", tier="full", seconds=1, folder="system", imports=""):
+        unit = Unit(f"tests/{folder}/test_{name}.py", tier)
+        self.write(unit.path, TEST.format(name=name, body=body, tier=tier, imports=imports))
+        with (self.root / "build/durations").open("a") as file:
+            file.write(f"{seconds} {unit.name}\n")
+        self.units.append(unit)
+        return unit
+
+    def record(self):
+        return Record(self.root / "build/record", self.root / "build/durations")
+
+    def run(self, *arguments, seconds=math.inf, then="true"):
+        """Run the runner, and return its exit code. `then` is a command that follows each batch."""
+
+        def command_for(units, directory):
+            environment = ["env", f"PYTHONPATH={ROOT}", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"]
+            pytest = [sys.executable, "-m", "pytest", "-ptests.support.tiers", "-ptests.support.units"]
+            options = [f"--unit={unit.name}" for unit in units] + [f"--unit-report={directory}/report"]
+            paths = sorted(unit.path for unit in units)
+            return ["sh", "-c", f'"$@" && {then}', "sh", *environment, *pytest, *options, *paths]
+
+        now = time.monotonic()
+        logs = self.root / f"build/{now}"
+        logs.mkdir()
+        pool = Pool(self.record(), self.root, logs, command_for, now, now + seconds)
+        return run(pool, self.units, parse_options(arguments))
+
+    def ran(self):
+        """Return the tests that have started since the last call."""
+        names = (self.root / "build/ran").read_text().split()
+        self.write("build/ran", "")
+        return names
+
+    def affected(self):
+        units = affected_units(self.units, self.record(), self.root)
+        return [Path(unit.path).stem.removeprefix("test_") for unit in units]
+
+
+@pytest.fixture
+def project(tmp_path):
+    return Project(tmp_path)
+
+
+def test_a_failure_is_not_repeated_and_stays_in_the_report(project, capsys):
+    project.add("good")
+    project.add("moody", "assert os.path.exists('build/mended'), 'the reason'")
+    assert project.run("--tier=full") == FAILED
+    assert "the reason" in capsys.readouterr().out
+    assert project.ran() == ["good", "moody"]
+    project.write("build/mended", "")
+    assert project.run("--tier=full", "--resume") == FAILED
+    assert project.ran() == []
+    assert project.run("--tier=full", "--only=moody") == PASSED
+    capsys.readouterr()
+    assert project.run("--tier=full", "--resume") == PASSED
+    assert project.ran() == ["moody"]
+    assert "passed only when it was repeated: tests/system/test_moody.py" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("body", "then"), [("os._exit(0)", "true"), ("", "exit 97")], ids=["crash", "leak"])
+def test_a_crash_or_a_leak_fails_the_unit(project, body, then):
+    unit = project.add("broken", body)
+    assert project.run("--tier=full", then=then) == FAILED
+    assert not project.record().latest[unit.name].passed
+
+
+def test_a_name_that_matches_no_unit_is_refused(project):
+    project.add("nat")
+    with pytest.raises(SystemExit, match="no unit of the full tier has 'nta'"):
+        project.run("--tier=full", "--only=nat", "--only=nta")
+
+
+def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
+    first = project.add("a")
+    only_once = "WAIT = 0 if os.path.exists('build/pid') else 200"
+    project.add(
+        "b", "pathlib.Path('build/pid').write_text(str(os.getpid())); time.sleep(WAIT)", imports=only_once
+    )
+    project.add("c")
+    if (runner := os.fork()) == 0:
+        try:
+            project.run("--tier=full")
+        finally:
+            os._exit(1)
+    pid_file = project.root / "build/pid"
+    until(lambda: pid_file.exists() and pid_file.read_text(), "the second test runs")
+    until(lambda: first.name in project.record().latest, "the first test has a result")
+    os.kill(runner, 9)
+    os.waitpid(runner, 0)
+    until(lambda: has_ended(pid_file.read_text()), "the second test has ended with the runner")
+    assert project.ran() == ["a", "b"]
+    assert project.run("--tier=full", "--resume") == PASSED
+    assert project.ran() == ["b", "c"]
+    project.write("src/nat/app.py", "")
+    assert project.run("--tier=full", "--resume") == PASSED
+    assert project.ran() == ["a", "b", "c"]
+
+
+def has_ended(pid):
+    try:
+        return not Path(f"/proc/{pid}/cmdline").read_bytes()
+    except OSError:
+        return True
+
+
+def test_a_budget_goes_to_the_default_tier_failures_changes_and_then_the_rest(project, capsys):
+    project.add("rest")
+    project.add("nat")
+    project.add("too_long", seconds=4000)
+    project.add("for_releases", folder="bench")
+    failed = project.add("failed")
+    project.add("default", tier="default")
+    project.commit()
+    record = project.record()
+    record.add(failed, record.add_tree(working_tree(project.root)), passed=False, seconds=1)
+    project.write("src/nat/app.py", "")
+    assert project.run("--budget=60", seconds=3600) == PASSED
+    assert project.ran() == ["default", "failed", "nat", "rest"]
+    assert "Left out: 2 units" in capsys.readouterr().out
+
+
+def test_a_unit_that_outlasts_the_budget_is_stopped_without_a_result(project, monkeypatch):
+    monkeypatch.setattr(Unit, "start_seconds", 0)
+    project.add("endless", "time.sleep(1000)", tier="default", seconds=0)
+    assert project.run("--budget=1", seconds=1) == INCOMPLETE
+    assert project.record().results == []
+
+
+def test_changed_areas_take_turns_and_stay_affected_until_their_tests_have_run(project):
+    nat = project.add("nat", seconds=100)
+    project.add("nat_timeouts", seconds=100)
+    project.add("cluster", seconds=150)
+    project.add("other")
+    project.commit()
+    assert project.affected() == []
+    record = project.record()
+    record.add(project.units[-1], record.add_tree(working_tree(project.root)), passed=True, seconds=1)
+    project.write("src/nat/app.py", "")
+    project.write("src/cluster/peers.py", "")
+    project.commit()
+    assert project.affected() == ["nat", "cluster", "nat_timeouts"]
+    record.add(nat, record.add_tree(working_tree(project.root)), passed=True, seconds=100)
+    assert project.affected() == ["nat_timeouts", "cluster"]
+
+
+def test_changed_support_code_affects_the_tests_that_import_it_indirectly(project):
+    project.write("tests/support/lab/site.py", "from tests.support import (\n    waiting,\n)\n")
+    project.add("user", imports="from tests.support.lab.site import Site")
+    project.add("reader", imports='FILE = "hosts.yaml"', seconds=2)
+    project.add("other")
+    project.commit()
+    project.write("tests/support/waiting.py", "")
+    project.write("tests/system/hosts.yaml", "")
+    assert project.affected() == ["user", "reader"]
+
+
+def test_every_source_folder_belongs_to_an_area():
+    sources = {source for area in read_areas(ROOT) for source in area.sources}
+    assert [source for source in sources if not (ROOT / source).exists()] == []
+    for folder in ("vswitchctl", "vswitchctl/features", "openflow_apps"):
+        names = {f"{folder}/{path.name}" for path in (ROOT / folder).iterdir() if path.name != "__pycache__"}
+        assert names - sources - {"vswitchctl/features"} == set(), "add these to tests/areas.toml"
+
+
+def test_every_pattern_of_an_area_matches_a_test():
+    paths = [str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("test_*.py")]
+    paths += [unit.path for unit in SCRIPTS]
+    patterns = {pattern for area in read_areas(ROOT) for pattern in area.tests}
+    assert [one for one in patterns if not any(fnmatchcase(path, path_pattern(one)) for path in paths)] == []
