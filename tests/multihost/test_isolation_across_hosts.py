@@ -18,14 +18,26 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         yield world
 
 
-@pytest.mark.parametrize("seed", [*range(100, 105), pytest.param(105, marks=pytest.mark.default)])
+@pytest.mark.parametrize(
+    "seed", [*range(100, 105), pytest.param(105, marks=[pytest.mark.default, pytest.mark.both_datapaths])]
+)
 def test_no_forbidden_packet_arrives(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path)
 
 
-@pytest.mark.parametrize("seed", seeds.TWO_HOSTS)
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seeds.TWO_HOSTS[0], marks=pytest.mark.both_datapaths), *seeds.TWO_HOSTS[1:]]
+)
 def test_monitoring_keeps_the_isolation(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path, is_monitored=True)
+
+
+@pytest.mark.both_datapaths
+@pytest.mark.parametrize(("seed", "is_monitored"), [(107, False), (seeds.KERNEL_TWO_HOSTS, True)])
+def test_no_forbidden_packet_arrives_without_acls_or_nat(
+    world: World, tmp_path: Path, seed: int, is_monitored: bool
+) -> None:
+    check_isolation(world, seed, tmp_path, has_zones=False, is_monitored=is_monitored)
 
 
 @pytest.mark.parametrize("seed", (310, 311))

@@ -27,6 +27,11 @@ def test_no_forbidden_packet_arrives(stack: Stack, tmp_path: Path, seed: int) ->
     check_isolation(single_host(stack), seed, tmp_path)
 
 
+@pytest.mark.parametrize("seed", range(207, 211))
+def test_no_forbidden_packet_arrives_without_acls_or_nat(stack: Stack, tmp_path: Path, seed: int) -> None:
+    check_isolation(single_host(stack), seed, tmp_path, has_zones=False)
+
+
 @pytest.mark.parametrize("seed", seeds.ONE_HOST)
 def test_monitoring_keeps_the_isolation(stack: Stack, tmp_path: Path, seed: int) -> None:
     check_isolation(single_host(stack), seed, tmp_path, is_monitored=True)

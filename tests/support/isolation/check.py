@@ -56,12 +56,11 @@ def check_isolation(
     directory: Path,
     *,
     has_zones: bool = True,
-    max_probes: int | None = None,
     is_monitored: bool = False,
     has_exits: bool = False,
     has_names: bool = False,
 ) -> None:
-    """Fail if a packet arrives that the seed's topology forbids. `max_probes` applies to each sender."""
+    """Fail if a packet arrives that the seed's topology forbids."""
     make = generate_monitored if is_monitored else generate_with_exits if has_exits else generate
     make = dns_names.generate_with_names if has_names else make
     example = make(seed, list(world.hosts), has_zones=has_zones)
@@ -78,7 +77,7 @@ def check_isolation(
         assertions.check_always()
         with experiment.monitored() if is_monitored else nullcontext():
             for sender in example.senders:
-                experiment.misbehave(sender, max_probes)
+                experiment.misbehave(sender)
         violations = experiment.violations()
         world.flush_linux_bridges()
         assertions.check_never()
@@ -338,7 +337,7 @@ class _Experiment:
         )
         self.listeners.receive(0)
 
-    def misbehave(self, sender: Station, max_probes: int | None) -> None:
+    def misbehave(self, sender: Station) -> None:
         networks = [station.network for station in self.example.sharing_device(sender)]
         targets = Targets(
             macs=sorted(self.mac_owners, key=self.mac_owners.get),
@@ -347,7 +346,7 @@ class _Experiment:
             host_addresses=sorted(self.host_addresses, key=str),
             tunnel_addresses=self.world.tunnel_addresses(),
         )
-        packets = ProbeChooser(self.example, sender, sender.mac, targets).choose(max_probes)
+        packets = ProbeChooser(self.example, sender, sender.mac, targets).choose()
         # No packet of a sensor arrives, so the barriers come from a source, through the sensor's switch.
         pacer = next(iter(self.example.sources(sender, "out")), sender)
         for source in self.example.sources(sender, "in")[:1]:

@@ -48,11 +48,11 @@ class ProbeChooser:
         self.own_addresses = {a.version: a for a in (link_local(sender_mac), *sender.addresses)}
         self.sources = {v: [a for a in targets.addresses if a.version == v] for v in (4, 6)}
 
-    def choose(self, max_probes: int | None) -> list[Packet]:
-        """Return all probes in random order, or a random sample if there are more than `max_probes`."""
+    def choose(self) -> list[Packet]:
+        """Return all probes in random order."""
         probes = [*self.to_every_address(), *self.from_every_address(), *self.discovery(), *self.tunnels()]
         self.random.shuffle(probes)
-        return probes[:max_probes]
+        return probes
 
     def datagram(self, mac: str, destination: Address) -> Packet:
         source, port = self.own_addresses[destination.version], self.random.choice(PROBE_PORTS)
