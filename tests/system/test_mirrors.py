@@ -22,6 +22,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
         pytest.param("both", ", acls: pings", marks=pytest.mark.default),
         ("in", ""),
         ("out", ", port_security: false"),
+        pytest.param("both", "", marks=pytest.mark.both_datapaths),
     ],
 )
 def test_the_sensor_gets_the_frames_of_the_source(
@@ -33,9 +34,11 @@ def test_the_sensor_gets_the_frames_of_the_source(
     shared.cli("verify", "watched")
 
 
+@pytest.mark.both_datapaths
 def test_a_packet_between_two_sources_is_copied_once(shared: Stack, tmp_path: Path) -> None:
     mirrors.apply_mirrors(shared, tmp_path, web1="both", web2="both", db1="both")
     mirrors.check_no_duplicates()
+    mirrors.check_sensor_cannot_send()
     shared.cli("verify", "watched")
 
 

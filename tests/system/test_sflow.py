@@ -39,6 +39,7 @@ def create_row_by_hand(stack: Stack) -> str:
     return stack.vsctl("--", *row, "--", "set", "Bridge", BRIDGE, "sflow=@row", "fail_mode=standalone")
 
 
+@pytest.mark.both_datapaths
 @pytest.mark.default
 def test_the_collector_counts_the_packets(stack: Stack, tmp_path: Path) -> None:
     check_samples(stack, tmp_path)
