@@ -2,19 +2,60 @@
 
 from __future__ import annotations
 
-import pytest
+import re
+import socket
+import time
+from pathlib import Path
 
-from tests.support.scenarios.nat import FILE, translated
-from tests.support.scenarios.nat_timeouts import check_idle_udp_connection
+import pytest
+import yaml
+
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.nat import FAR, FILE, RED2, translated
+from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.both_datapaths
 
 __all__ = ["translated"]
 
+PORT = 4500
 
-def test_a_late_reply_passes_nat_and_an_acl(translated, tmp_path) -> None:
-    check_idle_udp_connection(translated, tmp_path, silence=125)
+SILENCE = 125
+"""The zones of NAT and of the ACL must both keep the connection for more than two minutes."""
+
+
+def remaining_seconds(stack: Stack) -> list[int]:
+    entries = appctl(stack, "dpctl/dump-conntrack", "-s")
+    return [int(seconds) for seconds in re.findall(rf"dport={PORT}\b.*zone=.*timeout=(\d+)", entries)]
+
+
+def test_a_late_reply_passes_nat_and_an_acl(translated: Stack, tmp_path: Path) -> None:
+    topology = yaml.safe_load(FILE.read_text())
+    topology["acls"] = {"ssh": [{"direction": "in", "action": "allow", "protocol": "tcp", "ports": 22}]}
+    topology["nodes"][RED2]["interfaces"]["eth0"]["acls"] = ["ssh"]
+    (tmp_path / "nat.yaml").write_text(yaml.safe_dump(topology))
+    translated.apply(tmp_path / "nat.yaml")
+    until(
+        lambda: translated.vsctl("list", "CT_Zone").count("_uuid") == 3,
+        "the routers and the ACL have timeouts",
+    )
+    appctl(translated, "revalidator/wait")
+    with (
+        socket_in(RED2, socket.AF_INET, socket.SOCK_DGRAM) as client,
+        socket_in("far", socket.AF_INET, socket.SOCK_DGRAM) as server,
+    ):
+        server.bind((FAR, PORT))
+        client.sendto(b"request", (FAR, PORT))
+        _, mapping = server.recvfrom(100)
+        assert mapping[0] == "198.51.100.10"
+        for pause in (0, SILENCE):
+            timeouts = remaining_seconds(translated)
+            assert len(timeouts) == 2 and min(timeouts) >= 120, timeouts
+            time.sleep(pause)
+            server.sendto(b"reply", mapping)
+            assert client.recv(100) == b"reply"
     translated.cli("destroy", "nat", "--yes")
     until(lambda: not translated.vsctl("list", "Datapath").strip(), "the timeouts are deleted")
     translated.apply(FILE)
