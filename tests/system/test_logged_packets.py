@@ -14,7 +14,6 @@ import yaml
 
 from tests.support import documents
 from tests.support.commands import run
-from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.printed_lines import Lines
 from tests.support.scenarios.acl import CLIENT, OTHER, SILENCE, WEB, ask, inside, process, server
@@ -23,8 +22,6 @@ from tests.support.traffic.pings import ping
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.both_datapaths
-
-stack = fresh_stack
 
 __all__ = ["told"]
 """A fixture: the topology with rules that reject, applied."""
@@ -37,9 +34,10 @@ def with_rules(acl: str, **changes: Any) -> str:
     return yaml.safe_dump(data, sort_keys=False)
 
 
-def lines(stack: Stack, *arguments: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = stack.json("acls", *arguments, "--log")
-    return found
+def lines(told: tuple[Stack, Path], acl: str) -> list[dict[str, Any]]:
+    """Return the lines about this test's file, because the daemon also keeps those of earlier tests."""
+    stack, file = told
+    return [line for line in stack.json("acls", acl, "--log") if line["source"].startswith(f"{file}:")]
 
 
 def test_the_documents_say_what_is_logged(told: tuple[Stack, Path]) -> None:
@@ -52,9 +50,9 @@ def test_the_documents_say_what_is_logged(told: tuple[Stack, Path]) -> None:
         return [line.partition(" ")[2] for line in stack.cli("acls", "web", "--log").splitlines()]
 
     until(lambda: f"{said} ({file}:23)" in logged(), "it is logged")
-    (line,) = [line for line in lines(stack, "web-told/web") if "icmp type 8" in line["packet"]]
+    (line,) = [line for line in lines(told, "web-told/web") if "icmp type 8" in line["packet"]]
     assert (line["acl"], line["rule"], line["verdict"], line["bridge"]) == ("web", 2, "reject", "br-b")
-    assert lines(stack, "client") == []
+    assert lines(told, "client") == []
     wanted = (
         "acl=web-told/web rule=2 verdict=reject direction=in interface=web:eth0 bridge=br-b "
         f'packet="icmp type 8 code 0 10.1.0.22 > 10.1.0.11" source="{file}:23"'
@@ -73,7 +71,7 @@ def test_of_a_connection_that_is_allowed_its_first_packet_is_logged(told: tuple[
                 assert ask("client", WEB[version], 80) == "question"
 
     def logged() -> list[str]:
-        return [line["packet"] for line in lines(stack, "web") if line["rule"] == 1]
+        return [line["packet"] for line in lines(told, "web") if line["rule"] == 1]
 
     until(lambda: len(logged()) >= 4, "each connection has its line")
     found = logged()
@@ -119,8 +117,8 @@ def test_of_a_udp_flow_one_line_is_made_answered_or_not(told: tuple[Stack, Path]
         assert receiving.stdout.readline() == "ready\n"
         run(*inside("other", SEND, WEB[0], "3", answers))
         run(*inside("other", SEND, WEB[0], "1", "unasked"))  # what a bridge sends up comes in order
-    until(lambda: len(lines(stack, "web")) > 1, "lines of what was sent")
-    ports = [re.findall(r":(\d+) >", line["packet"])[0] for line in lines(stack, "web")]
+    until(lambda: len(lines(told, "web")) > 1, "lines of what was sent")
+    ports = [re.findall(r":(\d+) >", line["packet"])[0] for line in lines(told, "web")]
     assert len(ports) == len(set(ports)) == 2, "one for each sender's port"
 
 
@@ -132,7 +130,7 @@ def test_what_a_sender_s_own_rule_denies_is_logged_at_its_interface(told: tuple[
         assert closes_at_once("client", OTHER[1], 25)
 
     def by_rule(number: int) -> list[dict[str, Any]]:
-        return [line for line in lines(stack, "client") if line["rule"] == number]
+        return [line for line in lines(told, "client") if line["rule"] == number]
 
     until(lambda: by_rule(2), "it is logged")
     (line,) = by_rule(2)
@@ -146,31 +144,31 @@ def test_what_a_sender_s_own_rule_denies_is_logged_at_its_interface(told: tuple[
 
 def test_a_burst_makes_no_more_lines_than_the_rule_s_rate(told: tuple[Stack, Path]) -> None:
     """Ten thousand datagrams at once, at ten lines a second."""
-    stack, _ = told
     burst = "import socket\ns=socket.socket(socket.AF_INET,socket.SOCK_DGRAM)\n"
     burst += f"for n in range(10000): s.sendto(b'x',('{WEB[0]}',5000+n%1000))"
     started = time.monotonic()
     run(*inside("other", burst))
-    until(lambda: lines(stack, "web"), "a line of the burst")
-    found = lines(stack, "web")
+    until(lambda: lines(told, "web"), "a line of the burst")
+    found = lines(told, "web")
     assert len(found) <= 10 + 10 * (time.monotonic() - started)
 
     def left_out() -> bool:
         closes_at_once("other", WEB[0], 81)
-        return any(line["left_out"] for line in lines(stack, "web"))
+        return any(line["left_out"] for line in lines(told, "web"))
 
     until(left_out, "a later line counts those left out")
 
 
 def test_follow_shows_lines_as_packets_come(told: tuple[Stack, Path]) -> None:
-    stack, _ = told
+    stack, file = told
     argv = [sys.executable, "-m", "vswitchctl.cli.main", "acls", "--log", "--follow"]
     with subprocess.Popen(argv, env=stack.env, stdout=subprocess.PIPE, text=True) as following:
         try:
             shown = Lines(following.stdout)
             for address in WEB:
                 ping("other", address)
-                shown.next(lambda line: "type" in line and address in line, f"a ping to {address}")  # noqa: B023
+                words = ("type", address, str(file))
+                shown.next(lambda line: all(word in line for word in words), f"a ping to {address}")  # noqa: B023
         finally:
             following.kill()
 
@@ -185,5 +183,5 @@ def test_without_the_daemon_nothing_is_logged_and_nothing_else_changes(told: tup
         assert ask("client", WEB[0], 81, patience=SILENCE) == "silence"
         stack.cli("up")
         assert ask("client", WEB[0], 80) == "question"
-    until(lambda: lines(stack, "web"), "the log goes on")
-    assert lines(stack, "web")[0]["number"] == 1
+    until(lambda: lines(told, "web"), "the log goes on")
+    assert lines(told, "web")[0]["number"] == 1

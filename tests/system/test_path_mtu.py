@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -73,14 +72,22 @@ links:
 """
 
 
-@pytest.fixture
-def paths(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
-    file = tmp_path / "paths.yaml"
+@pytest.fixture(scope="module")
+def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Stack:
+    file = tmp_path_factory.mktemp("paths") / "paths.yaml"
     file.write_text(TOPOLOGY)
-    stack.apply(file)
+    shared.apply(file)
     until(lambda: pings("store", DESK[1]), "IPv6 addresses are usable (RFC 4862)")
-    yield stack
-    stack.cli("destroy", "paths", "--yes")
+    return shared
+
+
+@pytest.fixture
+def paths(applied: Stack) -> Stack:
+    """The daemon with the topology, whose senders have forgotten the MTUs that they learned."""
+    for sender in ("store", "mirror"):
+        for version in ("-4", "-6"):
+            inside("ip", version, "route", "flush", "cache", namespace=sender)
+    return applied
 
 
 @contextlib.contextmanager
@@ -101,6 +108,8 @@ def behind_vpn() -> Iterator[None]:
         inside("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1", namespace="vpn")
         yield
     finally:
+        # Linux deletes the devices of a namespace in the background, and the next test needs the name.
+        run("ip", "-n", "vpn", "link", "del", "far", check=False)
         run("ip", "netns", "del", "branch")
 
 

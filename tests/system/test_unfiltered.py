@@ -6,8 +6,6 @@ import itertools
 import struct
 import subprocess
 import sys
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -62,14 +60,13 @@ CHOSEN = "fe80::5c3a:91d2:7be4:a680"
 """A link-local address as Windows, macOS and NetworkManager choose it."""
 
 
-@pytest.fixture
-def needs(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
-    file = tmp_path / "needs.yaml"
+@pytest.fixture(scope="module")
+def needs(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Stack:
+    file = tmp_path_factory.mktemp("needs") / "needs.yaml"
     file.write_text(NEEDS)
-    stack.apply(file)
+    shared.apply(file)
     until_addressed(GUEST.namespace, SERVER.namespace)
-    yield stack
-    stack.cli("destroy", "needs", "--yes")
+    return shared
 
 
 def delivered(sender: Host, tried: dict[str, bytes], receiver: Host) -> set[str]:
