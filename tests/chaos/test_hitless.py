@@ -24,9 +24,6 @@ from tests.support.traffic.pings import until_addressed
 from tests.support.traffic.stream import End, Result, streaming
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.alone
-
-
 NAME = "hitless"
 HITLESS = """
 name: hitless
@@ -225,6 +222,7 @@ def under_stream(stack: Stack, file: Path, event: Event) -> Result:
     return result
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("event", QUIET, ids=lambda event: event.__name__)
 def test_nothing_is_lost(applied: tuple[Stack, Path], event: Event) -> None:
     stack, file = applied
@@ -233,6 +231,7 @@ def test_nothing_is_lost(applied: tuple[Stack, Path], event: Event) -> None:
     assert all(int(str(flow["received"])) > 500 for flow in result.flows.values())
 
 
+@pytest.mark.alone
 def test_what_a_change_denies_is_seen_to_be_lost(applied: tuple[Stack, Path]) -> None:
     """Which is what shows that the test before it is one."""
     stack, file = applied
@@ -270,13 +269,13 @@ def counters(stack: Stack) -> dict[str, tuple[float, int]]:
 )
 def test_flows_that_stay_keep_their_counters(applied: tuple[Stack, Path], event: Event) -> None:
     stack, file = applied
-    with streaming(ONE, TWO):
-        time.sleep(1)
 
     def busy() -> set[str]:
         return {name.split()[0] for name, (_, packets) in counters(stack).items() if packets > 500}
 
-    until(lambda: busy() == set(BRIDGES), "the packets are counted")
+    with streaming(ONE, TWO):
+        time.sleep(1)
+        until(lambda: busy() == set(BRIDGES), "the packets are counted")
     then, at = counters(stack), time.monotonic()
     event(stack, file)
     now, passed = counters(stack), time.monotonic() - at
@@ -289,6 +288,7 @@ def test_flows_that_stay_keep_their_counters(applied: tuple[Stack, Path], event:
     assert used and not {name for name in used & gone if "table=82" not in name}, "none of the stream's went"
 
 
+@pytest.mark.alone
 def test_open_vswitch_killed_comes_back_by_itself(applied: tuple[Stack, Path]) -> None:
     """Its flows go with it: how long forwarding is away is told, not asserted."""
     stack, file = applied

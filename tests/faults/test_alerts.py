@@ -10,8 +10,6 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.problem_reports import ProblemReports
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.alone
-
 TOPOLOGY = """
 name: site
 hosts: [hv1, hv2, hv3]

@@ -13,6 +13,7 @@ from tests.support.scenarios.bonds import LAG
 from tests.support.waiting import until
 from vswitchctl.diagnostics.health.monitor import CACHE_INTERVAL
 
+# `check_fault` asserts a time. The other tests take less time than the start of a second lab for them would.
 pytestmark = pytest.mark.alone
 
 PORT_OF_HV3 = "uplink3-0"

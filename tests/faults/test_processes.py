@@ -9,6 +9,7 @@ from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
 
+# `check_fault` asserts a time. The other tests take less time than the start of a second lab for them would.
 pytestmark = pytest.mark.alone
 
 SUPERVISOR = "vswitchctl.drivers.processes.supervisor_process"

@@ -10,6 +10,7 @@ from tests.support.lab.switch_ports import drop_ip_protocol, on_switch, pass_eve
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
 
+# `check_fault` asserts a time. The other tests take less time than the start of a second lab for them would.
 pytestmark = pytest.mark.alone
 
 PORT_OF_HV3 = "link3"
