@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -27,6 +28,9 @@ pytest_plugins = [
 # Who starts the tests in the background may have them ignore Ctrl-C, and all that they start: signal(7).
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# With the default of 700, the garbage collector takes a tenth of the time of the unit tests.
+gc.set_threshold(50_000)
 
 # How long a machine takes for an example says nothing about the code. Each run has the same examples, so that
 # a test fails by a change alone; --hypothesis-profile=default takes others.

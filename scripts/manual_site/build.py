@@ -28,7 +28,7 @@ def install(checkout: Path = CHECKOUT) -> None:
     site, workspace = checkout / SITE, checkout / "build"
     workspace.mkdir(exist_ok=True)
     with (workspace / "manual.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # Several sections of the tests need the site at the same time.
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Several batches of tests need the site at the same time.
         checksum, recorded = _source_checksum(checkout), site / CHECKSUM_NAME
         if recorded.is_file() and recorded.read_text() == checksum:
             return

@@ -42,20 +42,19 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     return parser.parse_args(arguments)
 
 
-def list_units(file: Path) -> list[Unit]:
-    """Return the scripts, and the units that pytest finds in all folders."""
-    command = [
-        "python",
-        "-m",
-        "pytest",
-        "--collect-only",
-        "-qq",
-        "--datapath=userspace",
-        f"--unit-list={file}",
-    ]
-    listing = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    if listing.returncode:
-        sys.exit(f"{listing.stdout}{listing.stderr}test: pytest cannot collect the tests; see above.")
+def list_units(pool: Pool, meanwhile: Sequence[Unit]) -> list[Unit]:
+    """Return the scripts and the units that pytest finds. That takes one core, so others can run meanwhile."""
+    file = pool.log_directory / "units"
+    log = file.with_suffix(".log")
+    command = ["python", "-m", "pytest", "--collect-only", "-qq", "--datapath=userspace"]
+    with log.open("w") as output:
+        listing = subprocess.Popen([*command, f"--unit-list={file}"], cwd=ROOT, stdout=output, stderr=output)
+    try:
+        pool.run(meanwhile)
+        if listing.wait() != 0:
+            sys.exit(f"{log.read_text()}test: pytest cannot collect the tests; see above.")
+    finally:
+        listing.kill()
     return [*SCRIPTS, *(Unit(*fields) for fields in json.loads(file.read_text()))]
 
 
@@ -156,11 +155,16 @@ def main() -> int:
         shutil.rmtree(old, ignore_errors=True)
     logs.mkdir(parents=True)
     record = Record(options.record, ROOT / "tests/durations.txt")
-    units = list_units(logs / "units")
+    pool = Pool(record, ROOT, logs, command_for, started, deadline)
     if options.save_durations:
-        save_durations(record, units)
+        save_durations(record, list_units(pool, meanwhile=()))
         return PASSED
-    return run(Pool(record, ROOT, logs, command_for, started, deadline), units, options)
+    linters = [unit for unit in SCRIPTS if unit.tier == "quick"]
+    try:
+        units = list_units(pool, meanwhile=() if options.only or options.resume else linters)
+    except KeyboardInterrupt:
+        return INCOMPLETE
+    return run(pool, units, options)
 
 
 if __name__ == "__main__":

@@ -134,6 +134,7 @@ def test_a_name_that_matches_no_unit_is_refused(project):
         project.run("--tier=full", "--only=nat", "--only=nta")
 
 
+@pytest.mark.filterwarnings("ignore:Using fork")  # Other tests import eventlet, which the child never uses.
 def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
     first = project.add("a")
     only_once = "WAIT = 0 if os.path.exists('build/pid') else 200"
