@@ -49,7 +49,9 @@ def await_no_tcpdump() -> None:
 
 
 @pytest.mark.default
-def test_the_file_has_only_the_pings_of_the_endpoint(site: Stack, tmp_path: Path) -> None:
+@pytest.mark.both_datapaths
+def test_the_file_has_only_the_pings_of_the_endpoint(site: Stack, tmp_path: Path, datapath: str) -> None:
+    assert site.vsctl("get", "bridge", "br-seen", "datapath_type") == datapath
     check_file_has_only_the_pings_of_the_endpoint(site, tmp_path)
     assert 'POST "/api/v1/captures/server" 200' in site.log()
     result = f'by="user {login_name()}" captured "seen/server:eth0" filter="icmp" packets=40 dropped=0'

@@ -78,7 +78,6 @@ def features(example: Example) -> Iterator[str]:
             {*WITH_ZONES, *RARE, "mirror across hosts", "health check across hosts"},
         ),
         ([seeds.KERNEL_TWO_HOSTS], ["hv1", "hv2"], False, {"mirror across hosts"}),
-        ([seeds.KERNEL_WITH_ZONES], ["host"], True, WITH_ZONES),
     ],
 )
 def test_the_seeds_cover_each_feature(

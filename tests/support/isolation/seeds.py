@@ -6,4 +6,3 @@ tests/unit/test_isolation_examples.py checks that these seeds cover each feature
 ONE_HOST = (16, 62, 63)
 TWO_HOSTS = (109, 115)
 KERNEL_TWO_HOSTS = 275
-KERNEL_WITH_ZONES = 62
