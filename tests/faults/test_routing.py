@@ -9,6 +9,8 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.alone
+
 TOPOLOGY = """
 name: edge
 hosts: {hv1: {}, hv2: {}}

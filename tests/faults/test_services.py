@@ -7,6 +7,8 @@ from tests.support.lab.vm_lab import HOST, IPV4, MAC, VM, running_vm_lab
 from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.lab import libvirt
 
+pytestmark = pytest.mark.alone
+
 TO_VM = BrokenPath(trace=("client", VM), verify=("shop", "--from", "client", "--to", VM))
 
 DNSMASQ_PID = "$(cat /run/vswitchctl-dhcp/*/pid)"

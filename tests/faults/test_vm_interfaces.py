@@ -11,6 +11,8 @@ from tests.support.lab.problem_reports import ProblemReports
 from tests.support.lab.vm_lab import HOST, IPV4, IPV6, MAC, TOPOLOGY, VM, VmLab, running_vm_lab
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.alone
+
 TO_VM = BrokenPath(trace=("client", VM), verify=("shop", "--from", "client", "--to", VM))
 
 SLOW_BOOT_MINUTES = 8

@@ -11,6 +11,8 @@ from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.alone
+
 TOPOLOGY = """
 name: shop
 hosts: {hv1: {}, hv2: {}}

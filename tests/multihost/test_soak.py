@@ -7,7 +7,8 @@ from tests.support.soak.journal import Journal
 from tests.support.soak.options import chosen_patterns, chosen_seeds, chosen_steps
 from tests.support.soak.steps import select
 
-pytestmark = [pytest.mark.alone, pytest.mark.both_datapaths]
+# On the kernel datapath, the time limits are scaled and User Mode Linux uses only one core.
+pytestmark = [pytest.mark.alone(on_kernel=False), pytest.mark.both_datapaths]
 
 BASE_SECONDS, SECONDS_PER_STEP = 600, 5
 

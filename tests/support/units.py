@@ -29,7 +29,8 @@ def units_of(item):
         return [Unit(path, declared_tier(item), KERNEL, alone)]
     units = [Unit(path, declared_tier(item), USERSPACE, alone)]
     if "both_datapaths" in markers and "userspace_only" not in markers:
-        units.append(Unit(path, "full", KERNEL, alone))
+        alone_on_kernel = alone and item.get_closest_marker("alone").kwargs.get("on_kernel", True)
+        units.append(Unit(path, "full", KERNEL, alone_on_kernel))
     return units
 
 
