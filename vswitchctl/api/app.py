@@ -19,6 +19,7 @@ from vswitchctl.api.http.access_control import Guard, calls_of
 from vswitchctl.api.http.head import HeadAsGet
 from vswitchctl.api.http.idempotency import IdempotencyKeys
 from vswitchctl.api.http.limits import ApiLimits, BodyLimit
+from vswitchctl.api.http.unknown_names import RefuseUnknownNames
 from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import (
     acl_audits,
@@ -141,6 +142,7 @@ def create_app(
     app.state.metrics = ApiMetrics(host)
     app.add_middleware(Relay, peers=app.state.peers)
     app.add_middleware(IdempotencyKeys)
+    app.add_middleware(RefuseUnknownNames)
     app.add_middleware(BodyLimit)
     app.add_middleware(Guard, api=app, tokens=tokens, limits=limits or ApiLimits())
     app.add_middleware(GZipMiddleware, minimum_size=MIN_GZIP_BYTES, compresslevel=GZIP_LEVEL)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import re
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Any
 
@@ -13,6 +14,8 @@ from fastapi.exceptions import RequestValidationError
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 
+from vswitchctl.api.roles import Call
+from vswitchctl.api.route_inputs import Place
 from vswitchctl.errors import (
     Conflict,
     Forbidden,
@@ -30,6 +33,12 @@ from vswitchctl.plurals import counted
 
 MEDIA_TYPE = "application/problem+json"
 URN = "urn:vswitchctl:problem:"
+
+UNKNOWN_NAME = "extra_forbidden"
+"""The type of pydantic's error for an unknown field, which also serves for an unknown parameter."""
+
+MAX_UNKNOWN_NAMES = 20
+"""A reply suggests a remedy for at most this many unknown names, because each search takes time."""
 
 _KINDS: tuple[tuple[type[VswitchctlError], HTTPStatus, str], ...] = (
     (InvalidTopology, HTTPStatus.UNPROCESSABLE_ENTITY, "invalid-topology"),
@@ -93,6 +102,43 @@ def operation_problem(operation: OperationView) -> Problem:
     )
 
 
+def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> Problem:
+    """Return the problem document for validation errors in the format of pydantic.
+
+    An unknown name often causes the other errors, so the first one gives the detail and the remedy.
+    """
+    route = f"{call.method} {call.path}"
+    unknown = [error["loc"] for error in errors if error["type"] == UNKNOWN_NAME]
+    remedies = {place: call.inputs.remedy(route, place) for place in unknown[:MAX_UNKNOWN_NAMES]}
+    findings = []
+    for error in errors:
+        place = error["loc"]
+        message = f"unknown {_noun(place)}; {remedies[place]}" if place in remedies else error["msg"]
+        findings.append({"path": _printable(".".join(map(str, place))), "message": message})
+    detail = "the request does not match the schema of this API route"
+    remedy = "see /openapi.json"
+    if unknown:
+        detail = _printable(f"the route {route} has no {_noun(unknown[0])} '{unknown[0][-1]}'")
+        remedy = remedies[unknown[0]]
+    return Problem(
+        type=URN + "invalid-request",
+        title="invalid request",
+        status=HTTPStatus.UNPROCESSABLE_ENTITY,
+        detail=detail,
+        remedy=remedy,
+        findings=tuple(findings),
+    )
+
+
+def _noun(place: Place) -> str:
+    return "parameter" if place[0] == "query" else "field"
+
+
+def _printable(text: str) -> str:
+    """Escape lone surrogates, which a name in a JSON body can contain but a reply cannot."""
+    return text.encode(errors="backslashreplace").decode()
+
+
 def install(app: FastAPI) -> None:
     """Register exception handlers that turn every error of the application into a problem document."""
     app.add_exception_handler(VswitchctlError, _handle_vswitchctl_error)
@@ -118,23 +164,10 @@ def _handle_vswitchctl_error(_request: Request, error: Exception) -> Response:
     return problem_response(problem, {"Retry-After": "1"} if error.retryable else None)
 
 
-def _handle_validation_error(_request: Request, error: Exception) -> Response:
+def _handle_validation_error(request: Request, error: Exception) -> Response:
     if not isinstance(error, RequestValidationError):
         raise error
-    findings = tuple(
-        {"path": ".".join(str(part) for part in item["loc"]), "message": item["msg"]}
-        for item in error.errors()
-    )
-    return problem_response(
-        Problem(
-            type=URN + "invalid-request",
-            title="invalid request",
-            status=HTTPStatus.UNPROCESSABLE_ENTITY,
-            detail="the request does not match the schema of this API route",
-            remedy="see /openapi.json",
-            findings=findings,
-        )
-    )
+    return problem_response(invalid_request_problem(request.state.call, error.errors()))
 
 
 def _handle_http_error(request: Request, error: Exception) -> Response:

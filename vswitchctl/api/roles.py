@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from fastapi.routing import iter_route_contexts
 from starlette.routing import BaseRoute, compile_path
 
+from vswitchctl.api.route_inputs import RouteInputs, read_inputs
 from vswitchctl.model.views.tokens import Role
 
 READ_METHODS = frozenset({"GET", "HEAD"})
@@ -54,12 +55,13 @@ def access(role: Role | None = None, *, tenants: bool = False, members: bool = F
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """An API call, such as `GET /topologies/{name}`, and the permissions that it requires."""
+    """An API call, such as `GET /topologies/{name}`, with the permissions that it requires and its inputs."""
 
     method: str
     path: str
     access: Access
     endpoint: Any
+    inputs: RouteInputs
 
     @property
     def role(self) -> Role:
@@ -88,7 +90,9 @@ class Calls:
             declared = getattr(endpoint, _ACCESS_ATTRIBUTE, Access(tenants=path in open_paths))
             pattern, template, _ = compile_path(path)
             for method in sorted(context.methods or ()):
-                self._calls.append((pattern, Call(method, template, declared, endpoint)))
+                self._calls.append(
+                    (pattern, Call(method, template, declared, endpoint, read_inputs(context)))
+                )
 
     def __iter__(self) -> Any:
         return (call for _, call in self._calls)

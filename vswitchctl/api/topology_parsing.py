@@ -170,6 +170,10 @@ The name is stored with every object of the topology, so its length is limited t
 """
 
 
+def is_yaml(request: Request) -> bool:
+    return request.headers.get("content-type", "").partition(";")[0].strip().lower() == YAML_MEDIA_TYPE
+
+
 async def read_document(
     request: Request, waiting: WaitingDep, host: HostDep, file: FileName = "topology"
 ) -> TopologyDocument:
@@ -180,7 +184,7 @@ async def read_document(
         stored_topology = known(host, name)
         return None if stored_topology is None else stored_topology.declared
 
-    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != YAML_MEDIA_TYPE:
+    if not is_yaml(request):
         return await in_thread(waiting, lambda: _parse_json_request(body, stored))
     document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
     request.state.file = file, body

@@ -128,7 +128,10 @@ CASES: dict[str, tuple[Bring, tuple[str, ...]]] = {
         _strange_topology,
         ("1 error", "nodes.web1.interfaces.eth0.network", "'lam'", "did you mean 'lan'?"),
     ),
-    "invalid-request 422": (_strange_shape, ("web1.namespace.colour", "/openapi.json")),
+    "invalid-request 422": (
+        _strange_shape,
+        ("web1.namespace.colour", "has no field 'colour'", "the valid fields are"),
+    ),
     "not-found 404": (
         lambda world: world.http.get("/topologies/pair/networks/lam"),
         ("topology 'pair'", "network named 'lam'", "did you mean 'lan'?"),

@@ -172,7 +172,7 @@ class IdempotencyKeys:
             await send(message)
 
         try:
-            await self._app({**scope, OPERATION_CALLBACK_KEY: begun}, _replay_body(body, receive), noting)
+            await self._app({**scope, OPERATION_CALLBACK_KEY: begun}, replay_body(body, receive), noting)
         finally:
             if not record.answer.done():
                 cacheable = (
@@ -185,7 +185,7 @@ class IdempotencyKeys:
                 record.answer.set_result(sent if cacheable else None)
 
 
-def _replay_body(body: bytes, receive: Receive) -> Receive:
+def replay_body(body: bytes, receive: Receive) -> Receive:
     """Return an ASGI `receive` function that replays a request body that has already been read."""
     pending = [body]
 

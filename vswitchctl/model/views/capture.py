@@ -17,7 +17,7 @@ MAX_FILTER_LENGTH: Final = 4096
 class CaptureRequest(RequestBody):
     """The options of a packet capture. Without `count` and `seconds`, the capture runs until you stop it."""
 
-    model_config = ConfigDict(extra="forbid", strict=True)
+    model_config = ConfigDict(strict=True)
 
     filter: str = Field(
         "",

@@ -5,7 +5,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Any, ClassVar, Self
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler
+from pydantic_core import CoreSchema
 
 
 class View(BaseModel):
@@ -26,10 +27,21 @@ class View(BaseModel):
 class RequestBody(View):
     """The base class of API request bodies.
 
+    The API refuses unknown fields from a client, as the schema says. The models themselves ignore them,
+    because they also parse the requests of hosts that run a newer release.
+
     These models are built at import time, because building them during a request prints a warning.
     """
 
     model_config = ConfigDict(defer_build=False)
+
+    @classmethod
+    def __get_pydantic_json_schema__(
+        cls, schema: CoreSchema, handler: GetJsonSchemaHandler
+    ) -> dict[str, Any]:
+        described = handler(schema)
+        handler.resolve_ref_schema(described)["additionalProperties"] = False
+        return described
 
 
 class OnHost(View):

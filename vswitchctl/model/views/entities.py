@@ -164,6 +164,9 @@ class Draft(RequestBody):
             "that declares the object."
         ),
     )
+    exact: bool = Field(
+        False, description="This field has no effect. It lets you validate the body of a plan or an apply."
+    )
 
 
 class DocumentFindingView(View):

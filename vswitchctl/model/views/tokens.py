@@ -171,8 +171,6 @@ class NewToken(RequestBody):
     """A token to create."""
 
     model_config = ConfigDict(
-        frozen=True,
-        extra="forbid",
         json_schema_extra={"examples": [{"role": "viewer", "name": "dashboard", "lifetime": 2592000}]},
     )
 

@@ -6,15 +6,17 @@ import time of the other API models.
 
 from __future__ import annotations
 
-from pydantic import Field
+from pydantic import ConfigDict, Field
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import View
+from vswitchctl.model.views.common import RequestBody, View
 from vswitchctl.model.views.inventory import EntityStatus, TopologyView
 
 
-class TopologyDocument(View):
+class TopologyDocument(RequestBody):
     """The request body for a plan or an apply: the topology, with the source line of each entity."""
+
+    model_config = ConfigDict(defer_build=True)
 
     topology: Topology
     sources: dict[str, str] = Field(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, Self
 
-from pydantic import ConfigDict, Field, StrictInt, model_validator
+from pydantic import Field, StrictInt, model_validator
 
 from vswitchctl.model.views.common import RequestBody, View
 from vswitchctl.model.views.entities import DocumentFindingView
@@ -41,8 +41,6 @@ class TopologyFileView(View):
 class FileEdit(RequestBody):
     """One change to the data of a topology file."""
 
-    model_config = ConfigDict(extra="forbid")
-
     op: Literal["add", "set", "remove", "insert", "move"] = Field(
         description=(
             "'add' creates the key at `path`, which must be new. 'set' creates or replaces a key, or "
@@ -73,8 +71,6 @@ class FileEdit(RequestBody):
 
 class FileEdits(RequestBody):
     """Changes to the current text of a topology. Each edit sees the result of the one before."""
-
-    model_config = ConfigDict(extra="forbid")
 
     edits: tuple[FileEdit, ...] = Field(max_length=MAX_EDITS)
     generation: int | None = Field(

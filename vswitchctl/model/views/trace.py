@@ -253,7 +253,7 @@ Other arguments, such as `-generate` or packet data, are forbidden because they 
 """
 
 
-class SwitchCommand(View):
+class SwitchCommand(RequestBody):
     """A read-only Open vSwitch command that is run on a host to trace a packet."""
 
     command: Literal["ofproto/trace", "ofproto/trace-packet-out", "dpctl/dump-conntrack"]

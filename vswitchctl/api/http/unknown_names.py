@@ -1,0 +1,91 @@
+"""Refuse a request with a query parameter or a body field that its route does not know.
+
+Ignoring such a name could widen a filter, or turn an intended dry run into a real change.
+"""
+
+from __future__ import annotations
+
+import json
+from itertools import islice
+from typing import Any
+
+from fastapi import Request, Response
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from vswitchctl.api.http.idempotency import replay_body
+from vswitchctl.api.http.limits import unread
+from vswitchctl.api.problems import (
+    MAX_UNKNOWN_NAMES,
+    UNKNOWN_NAME,
+    http_problem,
+    invalid_request_problem,
+    problem_response,
+)
+from vswitchctl.api.roles import Call
+from vswitchctl.api.route_inputs import Place
+from vswitchctl.api.topology_parsing import is_yaml
+from vswitchctl.compiler.gc_pause import without_collecting
+
+UNEXPECTED_BODY = {"loc": ("body",), "type": "unexpected_body", "msg": "this route takes no body"}
+
+
+class RefuseUnknownNames:
+    """ASGI middleware that checks the names in a request, after its authentication.
+
+    Another host may run an older or a newer release, so its requests are not checked. This middleware must
+    therefore run before a client's request is forwarded.
+    """
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http" or scope["state"]["call"] is None or scope["state"]["caller"].host:
+            await self._app(scope, receive, send)
+            return
+        call: Call = scope["state"]["call"]
+        request = Request(scope, receive)
+        responder: ASGIApp | None = _check_query(call, request)
+        if responder is None:
+            try:
+                body = await request.body()
+            except HTTPException as error:  # The body exceeds the size limit.
+                responder = http_problem(error)
+            except ClientDisconnect:
+                return
+            else:
+                responder = _check_body(call, request, body)
+                receive = replay_body(body, receive)
+        await (responder or self._app)(scope, receive, send)
+
+
+def _check_query(call: Call, request: Request) -> Response | None:
+    places: list[Place] = [
+        ("query", name) for name in request.query_params if name not in call.inputs.parameters
+    ]
+    if not places:
+        return None
+    return problem_response(invalid_request_problem(call, _errors_at(places)), unread(request.headers))
+
+
+@without_collecting
+def _check_body(call: Call, request: Request, body: bytes) -> Response | None:
+    takes_body = call.inputs.body is not None
+    if not body.strip() or (takes_body and is_yaml(request)):
+        return None
+    try:
+        data = json.loads(body)
+    except (ValueError, RecursionError):
+        data = body  # A route that takes a body reports the syntax error itself.
+    errors = _errors_at(list(islice(call.inputs.unknown_fields(data), MAX_UNKNOWN_NAMES)))
+    if not errors and not takes_body and data not in (None, {}):
+        errors = [UNEXPECTED_BODY]
+    return problem_response(invalid_request_problem(call, errors)) if errors else None
+
+
+def _errors_at(places: list[Place]) -> list[dict[str, Any]]:
+    return [
+        {"loc": place, "type": UNKNOWN_NAME, "msg": "unknown name"} for place in places[:MAX_UNKNOWN_NAMES]
+    ]

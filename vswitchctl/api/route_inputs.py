@@ -1,0 +1,141 @@
+"""Know the query parameters and the body fields of each route, and suggest a remedy for any other name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, get_args, get_origin
+
+from fastapi.dependencies.models import Dependant
+from fastapi.routing import RouteContext
+from pydantic import BaseModel
+
+from vswitchctl.api.dependencies import PREFIX
+from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.topology.similar_names import nearest
+
+Place = tuple[str | int, ...]
+"""The place of a name in a request, such as ('query', 'bridge') or ('body', 'edits', 0, 'op')."""
+
+PLAN_ROUTES: Final = {
+    f"PUT {PREFIX}/topologies/{{name}}": "/topologies:plan",
+    f"DELETE {PREFIX}/topologies/{{name}}": "/topologies/{name}:plan-destroy",
+    f"PUT {PREFIX}/topologies/{{topology}}/nodes/{{name}}": "/topologies/{topology}/nodes/{name}:plan",
+    f"DELETE {PREFIX}/topologies/{{topology}}/nodes/{{name}}": (
+        "/topologies/{topology}/nodes/{name}:plan-delete"
+    ),
+}
+"""The route that previews each write."""
+
+DRY_RUN: Final = re.compile(r"dry[-_]?run", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class RouteInputs:
+    """The query parameters of a route, and the type of its body, which is None if it takes no body."""
+
+    parameters: frozenset[str]
+    body: Any
+
+    def unknown_fields(self, data: object) -> Iterator[Place]:
+        """Yield the unknown fields of a decoded JSON body, except those that its models refuse themselves."""
+        if self.body is not None:
+            yield from _ignored_fields(data, self.body, ("body",))
+        elif isinstance(data, dict):
+            yield from (("body", name) for name in data)
+
+    def remedy(self, route: str, place: Place) -> str:
+        """Say what to send instead of an unknown name. `route` is the method and the path of the route."""
+        name = str(place[-1])
+        if DRY_RUN.fullmatch(name):
+            return _dry_run_remedy(route)
+        is_parameter = place[0] == "query"
+        known = sorted(self.parameters if is_parameter else _fields_at(self.body, place[1:-1]))
+        if not is_parameter and len(place) == 2 and name in self.parameters:
+            return f"send '{name}' as a query parameter"
+        if suggestion := nearest(name, known):
+            return f"did you mean '{suggestion}'?"
+        if not known:
+            return "send the request without a body"
+        return f"the valid {'parameters' if is_parameter else 'fields'} are {', '.join(known)}"
+
+
+def read_inputs(route: RouteContext) -> RouteInputs:
+    """Return what a route declares. Every route also takes `host`, which `host_proxy.py` handles."""
+    parameters = {"host"}
+    dependant = getattr(route, "dependant", None)  # The route of the OpenAPI document has none.
+    if dependant is not None:
+        parameters.update(_query_parameters(dependant))
+    return RouteInputs(frozenset(parameters), _body_type(route))
+
+
+def _query_parameters(dependant: Dependant) -> Iterator[str]:
+    yield from (parameter.alias for parameter in dependant.query_params)
+    for dependency in dependant.dependencies:
+        yield from _query_parameters(dependency)
+
+
+def _body_type(route: RouteContext) -> Any:
+    if getattr(route, "openapi_extra", None) == TOPOLOGY_REQUEST_BODY:
+        return TopologyDocument
+    field = getattr(route, "body_field", None)
+    return None if field is None else field.field_info.annotation
+
+
+def _dry_run_remedy(route: str) -> str:
+    if route in PLAN_ROUTES:
+        return f"to see the changes without making them, send POST {PREFIX}{PLAN_ROUTES[route]}"
+    return (
+        "this route has no dry run. To preview a change of a topology, send its new document to "
+        f"POST {PREFIX}/topologies:plan"
+    )
+
+
+def _is_model(annotation: Any) -> bool:
+    return isinstance(annotation, type) and issubclass(annotation, BaseModel)
+
+
+def _field_types(model: type[BaseModel]) -> dict[str, Any]:
+    return {field.alias or name: field.annotation for name, field in model.model_fields.items()}
+
+
+def _ignored_fields(data: object, annotation: Any, place: Place) -> Iterator[Place]:
+    """Yield the places of the fields that pydantic would drop from `data` without an error."""
+    origin = get_origin(annotation)
+    if origin in (tuple, list):
+        for index, item in enumerate(data if isinstance(data, list) else ()):
+            yield from _ignored_fields(item, get_args(annotation)[0], (*place, index))
+    elif origin in (dict, Mapping):
+        for name, value in data.items() if isinstance(data, dict) else ():
+            yield from _ignored_fields(value, get_args(annotation)[1], (*place, name))
+    elif origin is not None:
+        for alternative in get_args(annotation):
+            yield from _ignored_fields(data, alternative, place)
+    elif _is_model(annotation) and annotation.model_config.get("extra") != "forbid":
+        types = _field_types(annotation)
+        for name, value in data.items() if isinstance(data, dict) else ():
+            if name in types:
+                yield from _ignored_fields(value, types[name], (*place, name))
+            else:
+                yield *place, name
+
+
+def _models_in(annotation: Any) -> list[type[BaseModel]]:
+    if _is_model(annotation):
+        return [annotation]
+    return [model for argument in get_args(annotation) for model in _models_in(argument)]
+
+
+def _fields_at(annotation: Any, place: Place) -> set[str]:
+    """Return the fields of the object at a place in a body.
+
+    Beside fields, the place of a pydantic error has positions, the keys of mappings and the kinds of nodes.
+    """
+    models = [_field_types(model) for model in _models_in(annotation)]
+    for step in map(str, place):
+        inner = [_field_types(model) for types in models for model in _models_in(types.get(step))]
+        of_kind = [types for types in models if step in get_args(types.get("kind"))]
+        models = inner or of_kind or models
+    return {name for types in models for name in types}
