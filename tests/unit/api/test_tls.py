@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import socket
 import ssl
+import threading
 import time
 from pathlib import Path
 
 import httpx
 import pytest
 
+from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.served_api import DEADLINE, document, new_app
 from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
+from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.server import ApiServer, Tcp
+from vswitchctl.api.http.sessions import Sessions
 from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.views.tokens import Role
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki import authority
+from vswitchctl.pki.tokens import TokenService
 
 CUT = httpx.RemoteProtocolError, httpx.ReadError
 """What a client hears of a stream that does not come to its own end."""
@@ -134,6 +141,64 @@ def test_a_stream_ends_when_its_token_expires(api: ServedTls) -> None:
         pytest.raises(CUT),
     ):
         list(answer.iter_lines())
+
+
+def test_a_stream_ends_when_the_clock_is_set_past_its_expiry(api: ServedTls) -> None:
+    with api.client(api.secret(lifetime=3600)) as http, http.stream("GET", "/events") as answer:
+        api.tokens._clock = lambda: time.time() + 3600
+        api.service.journal.record(NewEvent(EventKind.OPERATION_ENDED, "after the expiry"))
+        with pytest.raises(CUT):
+            for line in answer.iter_lines():
+                assert "after the expiry" not in line
+
+
+def test_a_revocation_ends_a_stream_after_an_abandoned_request(
+    api: ServedTls, caplog: pytest.LogCaptureFixture
+) -> None:
+    is_waiting = threading.Event()
+    may_reply = threading.Event()
+
+    def lines(*_: object) -> tuple[()]:
+        is_waiting.set()
+        may_reply.wait(DEADLINE)
+        return ()
+
+    api.service.acl_log.lines = lines
+    secret = api.secret()
+    request = f"GET /api/v1/acls/log HTTP/1.1\r\nHost: test\r\nAuthorization: Bearer {secret}\r\n\r\n"
+    with api.context().wrap_socket(
+        socket.create_connection(api.address), server_hostname="127.0.0.1"
+    ) as gone:
+        gone.sendall(request.encode())
+        assert is_waiting.wait(DEADLINE)
+        gone.unwrap()
+    try:
+        with api.client(secret) as http, http.stream("GET", "/events") as answer:
+            api.tokens.revoke(secret.split("_")[1])
+            with pytest.raises(CUT):
+                list(answer.iter_lines())
+    finally:
+        may_reply.set()
+    assert "Exception in callback" not in caplog.text
+
+
+def test_a_connection_that_cannot_be_aborted_does_not_spare_the_others() -> None:
+    tokens = TokenService(MemoryTokens())
+    made = tokens.create(NewToken(role=Role.VIEWER))
+    caller = tokens.known(made.secret)
+    assert caller is not None
+
+    def fail() -> None:
+        raise OSError("the transport is broken")
+
+    async def revoke() -> None:
+        sessions = Sessions(tokens)
+        aborted = asyncio.Event()
+        with sessions.entered(caller, Peer(abort=fail)), sessions.entered(caller, Peer(abort=aborted.set)):
+            tokens.revoke(made.id)
+            await asyncio.wait_for(aborted.wait(), DEADLINE)
+
+    asyncio.run(revoke())
 
 
 def test_another_authority_vouches_for_nobody(api: ServedTls, short_tmp: Path) -> None:

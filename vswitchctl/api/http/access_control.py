@@ -94,6 +94,7 @@ class Guard:
             await refusal.response(headers)(scope, receive, send)
             return
         scope["state"] = {**scope.get("state", {}), "caller": caller, "call": call}
+        send = self._sessions.rechecking(send, caller, peer)
         with self._session(caller, peer):
             async with self._turn(caller, scope) as end_turn:
                 await self._app(scope, receive, _watch_reply(send, end_turn, caller, peer, scope, call))

@@ -52,13 +52,19 @@ class BoundedProtocol(H11Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._begun = 0.0
         self._received = 0
+        self._is_lost = False
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         peer: Peer = self.app_state["peer"]
         host = _read_common_name(transport.get_extra_info("peercert"))
-        self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, transport.abort, host)}
+        self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, self._abort, host)}
         self._follow()
+
+    def _abort(self) -> None:
+        # A request can outlast its connection, and Python 3.11.2 fails to abort a TLS transport that is gone.
+        if not self._is_lost:
+            self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
         self._received += len(data)
@@ -88,6 +94,7 @@ class BoundedProtocol(H11Protocol):
         self._follow()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -7,6 +7,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from starlette.types import Message, Send
+
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.model.views.tokens import Caller
 from vswitchctl.pki.tokens import TokenService
@@ -43,11 +45,25 @@ class Sessions:
             if not peers:
                 self._open.pop(caller.token, None)
 
+    def rechecking(self, send: Send, caller: Caller, peer: Peer) -> Send:
+        """Return a `send` that checks the token again before each piece of a streamed reply.
+
+        The timer of an expiry does not notice that the system's clock was set forward.
+        """
+
+        async def checked(message: Message) -> None:
+            if message.get("more_body") and not self._tokens.valid(caller.token):
+                peer.abort()
+            await send(message)
+
+        return checked if caller.token else send
+
     def _changed(self) -> None:
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._abort_invalid_sessions)
 
     def _abort_invalid_sessions(self) -> None:
         for token in [token for token in self._open if not self._tokens.valid(token)]:
-            for peer in list(self._open[token]):
-                peer.abort()
+            for peer in self._open[token]:
+                # Each connection gets its own callback, so that a failure cannot spare the others.
+                self._loop.call_soon(peer.abort)
