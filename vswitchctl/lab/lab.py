@@ -11,7 +11,7 @@ import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -310,8 +310,9 @@ class Lab:
         with lock_directory(self.directory):
             hosts = self.directory / "hosts"
             machines = [Machine(path) for path in (hosts.iterdir() if hosts.is_dir() else ())]
-            for machine in (*machines, self._underlay_machine):
-                machine.remove()
+            with ExitStack() as removals:  # A host that hangs must not keep the others running.
+                for machine in (self._underlay_machine, *machines):
+                    removals.callback(machine.remove)
             shutil.rmtree(self.directory)
         with suppress(OSError):
             LABS.rmdir()

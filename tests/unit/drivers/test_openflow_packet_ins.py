@@ -176,3 +176,17 @@ def test_each_question_has_one_app() -> None:
     assert answers_of([one, other]).keys() == {1, 3}  # type: ignore[list-item]
     with pytest.raises(InternalError, match="OpenFlow app 'answering' cannot use opcode 1 "):
         answers_of([one, Answering(Opcode.REJECT_SENDER)])  # type: ignore[list-item]
+
+
+def test_a_failing_listener_stops_neither_the_others_nor_the_thread(caplog: pytest.LogCaptureFixture) -> None:
+    heard = Queue[bytes]()
+
+    def fail(packet: PacketIn) -> None:
+        raise KeyError("a defect")
+
+    with closing(PacketIns(lambda _: (), lambda *_: None)) as packets:
+        packets.listeners += [(1, fail), (1, lambda packet: heard.put(packet.data))]
+        for frame in (b"first", b"second"):
+            packets.put("br0", packet_in(frame))
+            assert heard.get(timeout=SECONDS) == frame
+    assert "a defect" in caplog.text

@@ -10,7 +10,7 @@ libvirt's "Network XML format" describes the XML elements.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 from xml.sax.saxutils import escape, quoteattr
 
@@ -70,11 +70,14 @@ def name_conflict_error(name: str) -> Conflict:
 
 
 def remove(uri: str, uuids: Collection[str]) -> None:
-    """Delete the given libvirt networks if vswitchctl created them. Raises UserError if libvirt refuses."""
-    with _open_writable(uri, "") as connection:
+    """Delete the given libvirt networks if vswitchctl created them.
+
+    Raises UserError if libvirt refuses to delete one of them, but only after it has tried the others.
+    """
+    with _open_writable(uri, "") as connection, ExitStack() as removals:
         for network in connection.listAllNetworks():
             if network.UUIDString() in uuids and is_ours(network.UUIDString()):
-                _remove(network)
+                removals.callback(_remove, network)
 
 
 def _remove(network: Any) -> None:

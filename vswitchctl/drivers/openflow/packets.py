@@ -158,6 +158,15 @@ def _parse_fields(data: bytes) -> Iterator[tuple[str, int]]:
         offset += 4 + length
 
 
+def _notify(listener: Callable[[PacketIn], None], packet: PacketIn) -> None:
+    try:
+        listener(packet)
+    except Exception:  # The other listeners need the packet, and the thread must go on replying.
+        LOG.exception(
+            "bridge '%s': a listener failed on a packet", packet.bridge, extra={"bridge": packet.bridge}
+        )
+
+
 class PacketIns:
     """A queue of packet-ins, with a worker thread that handles the queued packets.
 
@@ -214,7 +223,7 @@ class PacketIns:
                 continue
             if listeners := [listener for kind, listener in tuple(self.listeners) if kind == packet.opcode]:
                 for listener in listeners:
-                    listener(packet)
+                    _notify(listener, packet)
                 continue
             try:
                 for reply in self._handle(packet):

@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack
 from functools import cache, partial
 from itertools import groupby
 from operator import attrgetter
@@ -179,18 +180,22 @@ class RevokedConnections(Worker, Watcher):
             for name, stored in self._read().items()
             if applied.get(name) == (stored.generation, stored.joined_nics)
         }
-        for name, stored in intent.items():
-            previous = self._seen.get(name)
-            is_edited = previous is None or previous.generation != stored.generation
-            if is_edited or (previous is not None and previous.joined_nics != stored.joined_nics):
-                before = None if previous is None else previous.topology
-                if is_edited or _has_joining_peers(stored.topology):
-                    zones = zones_by_acls(stored, self._loop.host)
-                    self._end(stored, find_tightened_zones(before, stored.topology, zones))
-                self._end_translated(stored, before)
-            self._seen[name] = stored
         for name in self._seen.keys() - applied.keys():
             del self._seen[name]
+        with ExitStack() as checks:  # A topology that keeps failing must not keep the others unchecked.
+            for name, stored in intent.items():
+                checks.callback(self._check, name, stored)
+
+    def _check(self, name: str, stored: Stored) -> None:
+        previous = self._seen.get(name)
+        is_edited = previous is None or previous.generation != stored.generation
+        if is_edited or (previous is not None and previous.joined_nics != stored.joined_nics):
+            before = None if previous is None else previous.topology
+            if is_edited or _has_joining_peers(stored.topology):
+                zones = zones_by_acls(stored, self._loop.host)
+                self._end(stored, find_tightened_zones(before, stored.topology, zones))
+            self._end_translated(stored, before)
+        self._seen[name] = stored
 
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         snapshot = self._loop.snapshot()

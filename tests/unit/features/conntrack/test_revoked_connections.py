@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
+import pytest
+
 from tests.support.samples.separate_acls import allow, lan
+from vswitchctl.errors import ApplyError
 from vswitchctl.features.conntrack.revoked_connections import (
+    RevokedConnections,
     find_revoked_connections,
     find_tightened_zones,
     zones_by_acls,
@@ -82,3 +88,25 @@ def test_a_data_connection_is_judged_by_its_control_connection() -> None:
 def test_a_control_connection_that_the_switch_has_blocked_must_still_be_deleted() -> None:
     control = stream(1, 69, mark=1)._replace(helper="tftp")
     assert list(find_revoked_connections(lan(a=[allow(ports=[5])]), {1: "a:i"}, [control])) == [control]
+
+
+@pytest.mark.parametrize("failing", ["a", "b"])
+def test_a_failing_topology_does_not_keep_the_connections_of_another(
+    failing: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    intent = {name: Stored(lan().model_copy(update={"name": name}), 1, {}) for name in "ab"}
+    outcomes = dict.fromkeys(intent, SimpleNamespace(generation=1, joined_nics=(), verified=True, gone=False))
+    snapshot = SimpleNamespace(last_pass=SimpleNamespace(outcomes=outcomes))
+    tried = []
+
+    def end(stored: Stored, zones: object) -> None:
+        tried.append(stored.topology.name)
+        if stored.topology.name == failing:
+            raise ApplyError("the switch refused")
+
+    worker = RevokedConnections(lambda: intent, SimpleNamespace(host="hv1", snapshot=lambda: snapshot), None)
+    monkeypatch.setattr(worker, "_end", end)
+    for _ in range(2):
+        with pytest.raises(ApplyError):
+            worker._look()
+    assert sorted(tried) == sorted(["a", "b", failing]), "only the failed topology is tried again"
