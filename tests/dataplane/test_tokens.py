@@ -11,11 +11,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
+from tests.support.database.clients import document_write
 from tests.support.database.intent_server import IntentServer
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import schema_path
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki.tokens import TokenService
 
@@ -132,6 +134,70 @@ def test_what_another_hand_writes_counts_at_once(server: IntentServer, connect: 
     caller = tokens.known(made.secret)
     assert caller is not None
     assert str(caller.tenant) == "red"
+
+
+def declare(database: IntentDatabase, name: str, *tenants: str, description: str = "") -> None:
+    declared = {tenant: {"description": description} for tenant in tenants}
+    database.commit(document_write(Topology.model_validate({"name": name, "tenants": declared}), {}))
+
+
+def tenant_tokens(database: IntentDatabase, *tenants: str) -> None:
+    for tenant in tenants:
+        TokenService(database).create(
+            NewToken(role=Role.VIEWER, tenant=tenant, name=tenant.replace("/", "-"))
+        )
+
+
+def token_names(database: IntentDatabase) -> set[str]:
+    return {token.name for token in database.tokens().values()}
+
+
+def test_a_token_ends_with_its_tenant_and_does_not_return_with_the_name(connect: Open) -> None:
+    database = connect()
+    declare(database, "a", "red", "blue")
+    declare(database, "b", "red")
+    tenant_tokens(database, "a/red", "a/blue", "b/red", "red")
+    TokenService(database).create(NewToken(role=Role.ADMIN, name="admin"))
+    declare(database, "a", "blue", "red", "green", description="changed")
+    assert token_names(database) == {"admin", "a-red", "a-blue", "b-red", "red"}
+    declare(database, "a", "blue")
+    assert token_names(database) == {"admin", "a-blue", "b-red", "red"}
+    assert database.history("a")[-1].summary.endswith("; tokens revoked: a-red")
+    database.delete("b")
+    assert database.history("b")[-1].summary.endswith("; tokens revoked: b-red, red")
+    declare(database, "a", "blue", "red")
+    declare(database, "b", "red")
+    assert token_names(database) == {"admin", "a-blue"}
+
+
+def test_a_new_tenant_does_not_inherit_a_token_that_an_earlier_release_has_left(connect: Open) -> None:
+    database = connect()
+    tenant_tokens(database, "a/red", "red")
+    declare(database, "a", "red")
+    assert token_names(database) == set()
+
+
+def test_a_tenant_keeps_its_id_until_it_is_deleted(connect: Open) -> None:
+    database = connect()
+
+    def tenant_ids() -> dict[str, str]:
+        seen = dict(database.read()["a"].tenant_ids)
+        assert seen == connect().read()["a"].tenant_ids, "all hosts agree"
+        return seen
+
+    declare(database, "a", "red", "blue")
+    first = tenant_ids()
+    declare(connect(), "a", "blue", "red", description="changed by another host")
+    declare(database, "a", "red", "blue", description="changed again")
+    assert tenant_ids() == first
+    declare(database, "a", "blue")
+    declare(database, "a", "red", "blue")
+    second = tenant_ids()
+    assert second["blue"] == first["blue"]
+    assert second["red"] != first["red"]
+    database.delete("a")
+    declare(database, "a", "red", "blue")
+    assert set(tenant_ids().values()).isdisjoint([*first.values(), *second.values()])
 
 
 def test_before_a_database_was_ever_seen_nobody_is_known(tmp_path: Path) -> None:

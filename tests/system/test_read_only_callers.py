@@ -13,6 +13,8 @@ import pytest
 
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.scenarios.nat import outside
+from tests.support.traffic.pings import ping
+from tests.support.waiting import until
 
 stack = fresh_stack
 
@@ -104,3 +106,31 @@ def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
             assert not re.findall(f".{{0,60}}{name}.{{0,20}}", reply.text), path
     for path in ("topologies/shared", "map", "routers", "nodes", "interfaces", "ports", "links", "flows"):
         assert "ro-red" in replies[path].text, path
+
+
+def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):
+    file = tmp_path / "logged.yaml"
+    file.write_text(
+        TOPOLOGY.replace(
+            "web: [{direction: in,", "web: [{direction: out, action: deny, log: true}, {direction: in,"
+        )
+    )
+
+    def read_log(http: httpx.Client) -> list[int]:
+        return [line["number"] for line in http.get("/acls/log").raise_for_status().json()]
+
+    def log_a_packet(http: httpx.Client) -> list[int]:
+        ping("ro-red", "10.1.0.1", "-W", "1")  # No reply comes, because the rule denies the packet.
+        until(lambda: read_log(http), "the packet is logged")
+        return read_log(http)
+
+    stack.apply(file)
+    with client("--tenant", "shared/red") as former:
+        old_lines = set(log_a_packet(former))
+        generation = stack.get("/topologies/shared")["view"]["generation"]
+        stack.cli("destroy", "shared", "--yes")
+        stack.cli("rollback", "shared", "--to", str(generation), "--yes")
+        assert former.get("/acls/log").status_code == 401
+    with client("--tenant", "shared/red") as successor:
+        assert old_lines.isdisjoint(log_a_packet(successor))
+    assert old_lines <= {line["number"] for line in stack.get("/acls/log")}

@@ -3,6 +3,7 @@
 - Access is denied by default.
 - Lists are filtered automatically.
 - A route that returns no list needs a `TenantDep` or `InventoryDep` parameter to filter its reply.
+- A record of an earlier tenant of the same name is hidden, by its field `tenant_id`.
 - A route without filtering refuses tenants.
 - A request for another tenant's object fails with NotFound, and the error suggests no similar names.
 """
@@ -12,6 +13,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields, replace
+from functools import cache
 from ipaddress import ip_address
 from itertools import islice
 from typing import Any, TypeVar
@@ -131,12 +133,19 @@ class TenantScope:
         return self._views(views, self._owned_by_topology())
 
     def _views(self, views: Iterable[V], known: Mapping[str, TenantPart]) -> tuple[V, ...]:
-        return tuple(
-            _without_foreign_names(view, known[topology])
-            for view in views
-            if (topology := getattr(view, "topology", "")) in known
-            and _is_own(view, known[topology], self._tenant.name)
-        )
+        tenant_id = cache(self._tenant_id)
+        own = []
+        for view in views:
+            topology = getattr(view, "topology", "")
+            if topology not in known or not _is_own(view, known[topology], self._tenant.name):
+                continue
+            recorded_id = getattr(view, "tenant_id", "")
+            if not recorded_id or recorded_id == tenant_id(topology):
+                own.append(_without_foreign_names(view, known[topology]))
+        return tuple(own)
+
+    def _tenant_id(self, topology: str) -> str | None:
+        return self._host.inventory.stored(topology).tenant_ids.get(self._tenant.name)
 
     def reduced(self, views: Iterable[V], reduce: Callable[[V, TenantPart], V | None]) -> tuple[V, ...]:
         """Filter a list down to the tenant's objects, and pass each object through `reduce`.

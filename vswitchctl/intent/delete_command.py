@@ -28,6 +28,7 @@ from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_diff import revision_guard
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
+from vswitchctl.intent.token_commands import find_ended_tokens
 from vswitchctl.intent.write_command import unconfirmed_prefix, unknown_topology
 from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.state.migrated_vms import CLUSTER
@@ -90,12 +91,15 @@ class DeleteTopologyCommand(UserWrite):
             hosts |= stored.hosts if freed else stored.hosts - {self._host}
         operations += await_removal(self._replica, name, hosts, generation)
         form = form_of(stored.topology, stored.sources) if stored is not None else Form()
+        ended = find_ended_tokens(tables, name, ())
+        operations += ended.operations()
+        contents = describe_contents(form.get("topology", {}))
         step = Step(
             self._name,
             generation if stored is not None else 0,
             next_generation(generation, past),
             "destroy",
-            f"{unconfirmed_prefix(self._unconfirmed)}{describe_contents(form.get('topology', {}))}",
+            ended.added_to(f"{unconfirmed_prefix(self._unconfirmed)}{contents}"),
             self._host,
             self._by,
             create_patch(Form(), form),

@@ -15,7 +15,17 @@ from vswitchctl.intent.assertion_sources import unpack_assertion_sources
 from vswitchctl.intent.extra_keys import merge_extra_keys
 from vswitchctl.intent.line_shifts import LineShifts, valid_shifts_text
 from vswitchctl.intent.port_group_dhcp import unpack_group_settings
-from vswitchctl.intent.rows import ACLS, NETWORKS, RULES, Key, Part, held_attributes, meters_of, zones_of
+from vswitchctl.intent.rows import (
+    ACLS,
+    NETWORKS,
+    RULES,
+    TENANTS,
+    Key,
+    Part,
+    held_attributes,
+    meters_of,
+    zones_of,
+)
 from vswitchctl.intent.shifted_sources import ShiftedSources
 from vswitchctl.intent.tables import (
     EXPECT,
@@ -44,6 +54,7 @@ def to_stored(root: Part) -> Stored:
         root.work_out("vnis", _vnis, root.parts[NETWORKS]),
         root.columns["home"],
         places=root.work_out("places", _rule_numbers_by_acl, root.parts[ACLS]),
+        tenant_ids=root.work_out("tenant IDs", _tenant_ids, root.parts[TENANTS]),
     )
 
 
@@ -59,6 +70,10 @@ def numbers_only(root: Part) -> Stored:
         vnis=_vnis(networks),
         home=root.columns["home"],
     )
+
+
+def _tenant_ids(tenants: Mapping[Key, Part]) -> dict[str, str]:
+    return {name: str(part.row) for (name, _), part in tenants.items() if part.row is not None}
 
 
 def _tags(networks: Mapping[Key, Part]) -> dict[str, int]:

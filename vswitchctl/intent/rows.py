@@ -30,6 +30,7 @@ from vswitchctl.intent.tables import (
     NAMESPACE,
     NETWORK,
     ROUTER,
+    TENANT,
     TOPOLOGY,
     TUN,
     UPLINK,
@@ -48,6 +49,7 @@ Key = tuple[str, int]
 """Identifies a database row in a list as (name, index). The index distinguishes equal names."""
 
 NETWORKS = next(held.column for held in TOPOLOGY.holds if held.table is NETWORK)
+TENANTS = next(held.column for held in TOPOLOGY.holds if held.table is TENANT)
 UPLINKS = next(held.column for held in TOPOLOGY.holds if held.table is UPLINK)
 ENDPOINT_NODES = tuple(
     held.column for held in TOPOLOGY.holds if held.table in (NAMESPACE, TUN, HOST_PORT, VM)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Collection
+from typing import Any, NamedTuple
 
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.tables import TOKENS
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import TOKENS, TOPOLOGY
 from vswitchctl.intent.write_log import Outcome, UserWrite
-from vswitchctl.model.views.tokens import StoredToken
+from vswitchctl.model.views.tokens import StoredToken, TenantName, tenant_name
+from vswitchctl.topology.similar_names import list_some
 
 
 class AddTokenCommand(UserWrite):
@@ -47,3 +50,33 @@ class RemoveTokenCommand(UserWrite):
                 f"token '{self._id}' does not exist", "to list the tokens, run: vswitchctl token list"
             )
         return Outcome([{"op": "delete", "table": TOKENS, "where": [["id", "==", self._id]]}])
+
+
+class EndedTokens(NamedTuple):
+    """The names of the tokens that a change of a topology revokes."""
+
+    names: tuple[str, ...] = ()
+
+    def operations(self) -> list[Operation]:
+        return [{"op": "delete", "table": TOKENS, "where": [["name", "==", name]]} for name in self.names]
+
+    def added_to(self, summary: str) -> str:
+        """Name the tokens in the summary of a generation."""
+        return f"{summary}; tokens revoked: {list_some(self.names)}" if self.names else summary
+
+
+def find_ended_tokens(tables: Any, topology: str, tenants: Collection[str]) -> EndedTokens:
+    """Return the tokens that end when a topology gets these tenants.
+
+    A token stays only if its tenant exists both before and after the change. A new tenant therefore does not
+    inherit a token that a release before 0.10.0 has left behind.
+    """
+    tokens = [row for row in tables[TOKENS].rows.values() if row.tenant]
+    if not tokens:
+        return EndedTokens()
+    lasting = set[TenantName]()
+    for row in tables[TOPOLOGY.name].rows.values():
+        for tenant in row.tenants:
+            if row.name != topology or tenant.name in tenants:
+                lasting |= {TenantName(tenant.name), TenantName(tenant.name, row.name)}
+    return EndedTokens(tuple(sorted(row.name for row in tokens if tenant_name(row.tenant) not in lasting)))

@@ -52,6 +52,7 @@ from vswitchctl.intent.rows import Part
 from vswitchctl.intent.seals import follow_change
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.text_rows import EncryptedText, text_operations
+from vswitchctl.intent.token_commands import EndedTokens, find_ended_tokens
 from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
@@ -139,7 +140,9 @@ class WriteCommand(UserWrite):
                 # Otherwise, the write could assign an address that a new VM has just received.
                 transaction += guard_unchanged_joined_nics(tables, self._name)
             transaction += operations(rows, old_rows)
-            transaction += self._history_operations(change, before, after, past)
+            ended = self._ended_tokens(tables, before, after)
+            transaction += ended.operations()
+            transaction += self._history_operations(change, before, after, past, ended)
         elif old_rows is not None:
             transaction.append(revision_guard(old_rows))  # A daemon before 0.9.0 does not log its writes.
         if before is not None and is_new:
@@ -224,8 +227,19 @@ class WriteCommand(UserWrite):
             return end_confirmation_operations(waiting, self._name)
         return []
 
+    def _ended_tokens(self, tables: Any, before: Stored | None, after: Stored) -> EndedTokens:
+        tenants = after.topology.tenants
+        if before is not None and before.topology.tenants.keys() == tenants.keys():
+            return EndedTokens()
+        return find_ended_tokens(tables, self._name, tenants)
+
     def _history_operations(
-        self, change: ChangeSet, before: Stored | None, after: Stored, past: StoredHistory | None
+        self,
+        change: ChangeSet,
+        before: Stored | None,
+        after: Stored,
+        past: StoredHistory | None,
+        ended: EndedTokens,
     ) -> list[Operation]:
         """Return the OVSDB operations that record a change and its undo patch in the topology's history."""
         # To save space, do not record the order of all nodes and links when a single node changes.
@@ -251,6 +265,7 @@ class WriteCommand(UserWrite):
         elif before is not None and not self.is_document:
             kind = "policy" if change.is_policy_only else "apply"
             text = entity_summary(change, before.topology) or text
+        text = ended.added_to(text)
         previous = before.generation if before is not None else 0
         patch = undo_patch(old, new, ordered)
         return add_generation_operations(

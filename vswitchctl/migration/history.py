@@ -46,6 +46,9 @@ The oldest records are deleted first.
 DEFAULT_LOSS_REASON = "rejected by the switch"
 """The reason that is recorded for a lost connection if no more specific reason is known."""
 
+DELETED_TENANT = "deleted"
+"""The tenant ID in a record whose tenant this host no longer has. It matches no tenant."""
+
 
 StoreRecords = Callable[[tuple[MigrationView, ...], tuple[Departure, ...]], None]
 """A function that stores the records of the incoming and the outgoing migrations."""
@@ -270,17 +273,28 @@ class MigrationHistory:
         """Return the records of the incoming migrations, keyed by ID.
 
         The first call loads the records from the database. It also resumes tracking the migrations that were
-        unfinished when the daemon stopped.
+        unfinished when the daemon stopped, and binds the records of earlier releases to the present tenants.
         """
         if self._cached_records is None:
             records, self._departures.kept = self._store.kept_migrations()
-            self._cached_records = {record.id: record for record in records}
+            bound = tuple(map(self._with_tenant_id, records))
+            self._cached_records = {record.id: record for record in bound}
+            if bound != records:
+                self._write()
             for record in self._cached_records.values():
                 if record.open:
                     elapsed = (datetime.now(UTC) - record.began).total_seconds()
                     node = entity_name(record.entity)
                     self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - elapsed)
         return self._cached_records
+
+    def _with_tenant_id(self, record: MigrationView) -> MigrationView:
+        """Bind a record to the tenant that now has its tenant's name, unless it is already bound."""
+        if record.tenant_id or not record.tenant:
+            return record
+        stored = self._store.read().get(record.topology)
+        tenant_ids = {} if stored is None else stored.tenant_ids
+        return record.model_copy(update={"tenant_id": tenant_ids.get(record.tenant, DELETED_TENANT)})
 
     def _open_migration(self, guest: Guest, move: Move | None) -> _IncomingMigration:
         """Start tracking a new migration to this host.
@@ -293,6 +307,7 @@ class MigrationHistory:
             entity=Section.NODES.id(guest.node), domain=guest.domain or guest.node, from_host=source,
             to_host=self._host, tenant=guest.tenant,
         )  # fmt: skip
+        record = self._with_tenant_id(record)
         return _IncomingMigration(with_step(record, Step.COMING, 0), time.monotonic())
 
     def _counted(self, migration: _IncomingMigration) -> MigrationView:

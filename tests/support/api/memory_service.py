@@ -122,6 +122,7 @@ class MemoryStore:
                 stored.generation,
                 allocate_tags(stored.document.topology, {}),
                 stored.document.sources,
+                tenant_ids={tenant: f"id-of-{name}-{tenant}" for tenant in stored.document.topology.tenants},
             )
             for name, stored in dict(self._service.all).items()
         }

@@ -156,6 +156,14 @@ def test_a_tenant_does_not_read_the_records_of_a_former_owner_of_its_names(api: 
         assert scope.views([former, own]) == (own,)
 
 
+def test_a_tenant_does_not_read_the_records_of_a_former_tenant_of_its_name(api: ServedTls) -> None:
+    scope = TenantScope(api.service, tenant_name("red"))
+    for record in (api.service.log_lines[1], api.service.migration_views[0]):
+        own = record.model_copy(update={"tenant": "red", "tenant_id": "id-of-shared-red"})
+        former = own.model_copy(update={"tenant_id": "id-of-an-earlier-red"})
+        assert scope.views([former, own]) == (own,)
+
+
 def test_lines_of_others_neither_show_nor_end_a_wait(api: ServedTls) -> None:
     """A log with lines of others, and then nothing: the second question is about what comes after them."""
     asked: list[int] = []

@@ -6,6 +6,8 @@ import time
 from collections import Counter
 from dataclasses import replace
 
+import pytest
+
 from tests.support.samples.connections import BACK, THERE
 from tests.support.simulation.migration_world import HOSTS, World
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
@@ -14,7 +16,9 @@ from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
 from vswitchctl.migration.history import DEFAULT_LOSS_REASON, MAX_RECORDS, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Phase, Step
 
@@ -29,6 +33,10 @@ class Rows:
         self.came: tuple[MigrationView, ...] = ()
         self.left: tuple[Departure, ...] = ()
         self.writes = 0
+        self.tenant_ids = {"red": "first"}
+
+    def read(self) -> Intent:
+        return {DB[0]: Stored(Topology(name=DB[0]), 1, {}, tenant_ids=self.tenant_ids)}
 
     def kept_migrations(self) -> tuple[tuple[MigrationView, ...], tuple[Departure, ...]]:
         return self.came, self.left
@@ -94,7 +102,25 @@ def took(world: Recorded, put: TransferredConnections, lost: int = 0, whole: boo
 def test_a_record_names_the_tenant_of_the_migrated_node() -> None:
     world = Recorded()
     world.move("hv1", "hv2")
-    assert world.now.tenant == "red"
+    assert (world.now.tenant, world.now.tenant_id) == ("red", "first")
+    world.rows["hv2"].tenant_ids = {"red": "second"}
+    world.restart()
+    world.look("hv2")
+    assert world.now.tenant_id == "first"
+
+
+@pytest.mark.parametrize(("tenant_ids", "bound"), [({"red": "present"}, "present"), ({}, "deleted")])
+def test_a_record_of_an_earlier_release_is_bound_to_the_present_tenant(
+    tenant_ids: dict[str, str], bound: str
+) -> None:
+    world = Recorded()
+    world.move("hv1", "hv2")
+    rows = world.rows["hv2"]
+    rows.came = (world.now.model_copy(update={"tenant_id": ""}),)
+    rows.tenant_ids = tenant_ids
+    world.restart()
+    world.look("hv2")
+    assert world.now.tenant_id == bound
 
 
 def test_steps_are_kept_in_the_order_in_which_they_came() -> None:

@@ -40,6 +40,7 @@ class _LoggingRule:
     acl: str
     number: int
     rule: Rule
+    tenant_ids: Mapping[str, str]
     source: str | None = None
 
 
@@ -139,6 +140,7 @@ class AclLog:
             "line": number, "acl": logged.acl, "rule": logged.number, "verdict": logged.rule.action,
             "direction": logged.rule.direction,
             "interface": holder.interface, "tenant": holder.tenant, "bridge": packet.bridge,
+            "tenant_id": logged.tenant_ids.get(holder.tenant, ""),
             "packet": frame_words(packet.data), "description": logged.rule.description,
             "source": logged.source or "", "left_out": left_out,
         }  # fmt: skip
@@ -191,5 +193,5 @@ def _logged_rules(intent: Intent) -> dict[int, _LoggingRule]:
         for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
             if rule.log is not None:
                 source = stored.source(Section.ACLS.id(acl), number)
-                rules[cookie] = _LoggingRule(stored.topology, acl, number, rule, source)
+                rules[cookie] = _LoggingRule(stored.topology, acl, number, rule, stored.tenant_ids, source)
     return rules

@@ -73,6 +73,8 @@ class Stored:
     refused_claims: tuple[RefusedClaim, ...] = ()
     disconnected: Mapping[str, str] = field(default_factory=dict)
     """The reason for each node that refers to a missing object, and so has no interfaces."""
+    tenant_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """The UUID of each tenant's row, which tells the tenant from an earlier one of the same name."""
 
     @property
     def declared(self) -> Topology:

@@ -10,6 +10,7 @@ from pydantic import Field
 from vswitchctl.model.views.common import (
     Counted,
     OnHost,
+    TenantId,
     View,
 )
 
@@ -97,6 +98,7 @@ class AclLogLine(View):
     direction: str
     interface: str = Field("", description="The interface that has the ACL, as 'node:interface'.")
     tenant: str = Field("", description="The tenant that owned the interface when the packet was logged.")
+    tenant_id: TenantId = ""
     bridge: str
     packet: str = Field(
         description="A description of the packet: the protocol, the source, the destination and the ports."

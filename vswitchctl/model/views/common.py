@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Any, ClassVar, Self
+from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler
 from pydantic_core import CoreSchema
@@ -51,6 +51,18 @@ class OnHost(View):
     """
 
     host: str = Field("", description="The host that the object is on.")
+
+
+TenantId = Annotated[
+    str,
+    Field(
+        description=(
+            "The ID of the tenant, which tells it from an earlier or a later tenant of the same name. Empty "
+            "if the host runs a release before 0.10.0."
+        )
+    ),
+]
+"""The type of the field `tenant_id`, which a record needs if it can outlive its tenant."""
 
 
 class Counted(OnHost):

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from pydantic import Field
 
-from vswitchctl.model.views.common import View
+from vswitchctl.model.views.common import TenantId, View
 
 
 class Phase(StrEnum):
@@ -107,6 +107,7 @@ class MigrationView(View):
     tenant: str = Field(
         "", description="The tenant that owned the node when it migrated. Empty in records of release 0.8.0."
     )
+    tenant_id: TenantId = ""
     domain: str = Field(
         description="The name of the VM's libvirt domain, or the name of the migrated namespace."
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from dataclasses import replace
 from threading import Thread
 from typing import Any
 
@@ -85,6 +86,15 @@ def test_a_line_names_the_interface_that_has_the_zone_on_this_host(host: str, te
     log = AclLog(lambda: {"lan": two_hosts()}, host=host)
     log.note(met(1, zone=1))
     assert [(line.interface, line.tenant) for line in log.lines()] == [(f"{tenant}1:eth0", tenant)]
+
+
+def test_a_line_keeps_the_id_that_its_tenant_had_then() -> None:
+    intents = [{"lan": replace(two_hosts(), tenant_ids={"red": tenant_id})} for tenant_id in ("old", "new")]
+    log = AclLog(lambda: intents[0], host="hv1")
+    log.note(met(1, zone=1))
+    del intents[0]
+    log.note(met(1, zone=1))
+    assert [(line.tenant, line.tenant_id) for line in log.lines()] == [("red", "old"), ("red", "new")]
 
 
 def test_the_packets_of_a_former_holder_are_not_logged_for_its_successor() -> None:
