@@ -177,6 +177,7 @@ def test_a_revocation_ends_a_stream_after_an_abandoned_request(
             api.tokens.revoke(secret.split("_")[1])
             with pytest.raises(CUT):
                 list(answer.iter_lines())
+            assert http.get("/hosts").status_code == 401  # By now, the server has tried to abort both.
     finally:
         may_reply.set()
     assert "Exception in callback" not in caplog.text
