@@ -13,7 +13,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.audit_commands import add_audit_commands
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
-from vswitchctl.cli.common.output import print_document, print_json
+from vswitchctl.cli.common.output import print_document, print_findings, print_json
 from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption
@@ -110,7 +110,7 @@ def put(
 ) -> None:
     from vswitchctl.topology.loading.policy_file import load_entry
 
-    change = load_entry(file, _selected_section(ctx), name)
+    change = load_entry(file, _selected_section(ctx), name, print_findings)
     with context.client(ctx) as client:
         if dry_run:
             exit_with_plan(

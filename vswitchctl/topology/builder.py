@@ -11,7 +11,17 @@ from typing import Any, Self
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Document
-from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, mark, shown
+from vswitchctl.topology.loading.empty_selections import entry_warnings
+from vswitchctl.topology.loading.marked_data import (
+    MarkedDict,
+    MarkedList,
+    Path,
+    Place,
+    Source,
+    mark,
+    path_text,
+    shown,
+)
 from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.topology.validate import assemble
 
@@ -28,7 +38,8 @@ class TopologyBuilder:
     """Builds a topology through chained method calls that add networks, bridges, links and so on.
 
     The methods accept the keys of a topology file as keyword arguments. Pass any Python mapping for a YAML
-    mapping, and any iterable for a YAML list.
+    mapping, and any iterable for a YAML list. An empty value or None counts as a missing key, and causes a
+    warning if the key then selects everything, as `ports` does.
 
     Duplicate names and undeclared nodes are detected as objects are added. Full validation happens in
     `build()` or `document()`. `build()` returns the same `Topology` as loading an equivalent file.
@@ -103,12 +114,14 @@ class TopologyBuilder:
         """Add a route to an existing namespace. `to` is a subnet in CIDR notation, or 'default'."""
         namespace = self._namespace(node, f"the route to '{to}'")
         if namespace is not None:
-            self._append(self._ensure_child(namespace, "routes", MarkedList), {"to": to, **keys})
+            routes = self._ensure_child(namespace, "routes", MarkedList)
+            self._append(routes, {"to": to, **keys}, ("nodes", node, "routes"))
         return self
 
     def link(self, a: str, b: str, **keys: Any) -> Self:
         """Add a link between `a` and `b`, which both have the form 'node' or 'node:interface'."""
-        return self._append(self._ensure_child(self._data, "links", MarkedList), {"ends": [a, b], **keys})
+        links = self._ensure_child(self._data, "links", MarkedList)
+        return self._append(links, {"ends": [a, b], **keys}, ("links",))
 
     def qos(self, name: str, **keys: Any) -> Self:
         """Add a QoS profile, which is a named set of rate limits.
@@ -134,7 +147,7 @@ class TopologyBuilder:
         """
         rule_keys = {key.rstrip("_"): value for key, value in keys.items()}
         acls = self._ensure_child(self._data, "acls", MarkedDict)
-        return self._append(self._ensure_child(acls, acl, MarkedList), rule_keys)
+        return self._append(self._ensure_child(acls, acl, MarkedList), rule_keys, ("acls", acl))
 
     def expect(self, *groups: Iterable[str]) -> Self:
         """Declare the expected reachability as groups of endpoints.
@@ -159,7 +172,7 @@ class TopologyBuilder:
     def _assert(self, kind: str, keys: dict[str, Any]) -> Self:
         expect = self._ensure_child(self._data, "expect", MarkedDict)
         written = {key.rstrip("_"): value for key, value in keys.items()}
-        return self._append(self._ensure_child(expect, kind, MarkedList), written)
+        return self._append(self._ensure_child(expect, kind, MarkedList), written, ("expect", kind))
 
     def sflow(self, **keys: Any) -> Self:
         """Send packet samples to sFlow collectors. The keyword arguments are the keys of `sflow`."""
@@ -194,12 +207,29 @@ class TopologyBuilder:
             message = f"the name {shown(name)} is declared twice, first at {container.places[name]}"
             self._error(place, path, message, "remove or rename one of the two declarations")
         else:
-            container.put(name, _mark_nonempty_keys(keys, place), place)
+            container.put(name, self._convert(keys, path, place), place)
 
-    def _append(self, container: MarkedList, keys: Mapping[str, Any]) -> Self:
+    def _append(self, container: MarkedList, keys: Mapping[str, Any], path: Path) -> Self:
         place = _locate_caller()
-        container.put(_mark_nonempty_keys(keys, place), place)
+        container.put(self._convert(keys, (*path, len(container)), place), place)
         return self
+
+    def _convert(self, keys: Mapping[str, Any], path: Path, place: Place) -> MarkedDict:
+        """Convert keyword arguments to a dict that remembers their source location for error messages.
+
+        Empty values and None are omitted, so that the defaults apply.
+        """
+        entry = _to_plain_data(keys)
+        omitted = {key for key, value in entry.items() if value in (None, "", [], {})}
+        marked_keys = MarkedDict(place)
+        for key, value in entry.items():
+            if key not in omitted:
+                marked_keys.put(key, mark(value, place), place)
+        # Validation finds the other empty selections, because it sees their keys.
+        omitted_paths = {path_text((*path, key)) for key in omitted}
+        warnings = entry_warnings(path, entry | dict.fromkeys(omitted), place)
+        self._source.findings += [warning for warning in warnings if warning.path in omitted_paths]
+        return marked_keys
 
     def _ensure_child(self, parent: MarkedDict, key: str, kind: type[Any]) -> Any:
         if key not in parent:
@@ -237,16 +267,3 @@ def _to_plain_data(value: Any) -> Any:
     if isinstance(value, Iterable) and not isinstance(value, str):
         return [_to_plain_data(item) for item in value]
     return value
-
-
-def _mark_nonempty_keys(keys: Mapping[str, Any], place: Place) -> MarkedDict:
-    """Convert keyword arguments to a dict that remembers their source location for error messages.
-
-    Empty values and None are omitted, so that the defaults apply.
-    """
-    marked_keys = MarkedDict(place)
-    for key, value in keys.items():
-        plain = _to_plain_data(value)
-        if plain is not None and plain not in ("", [], {}):
-            marked_keys.put(key, mark(plain, place), place)
-    return marked_keys

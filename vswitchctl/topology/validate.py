@@ -34,6 +34,7 @@ from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, sort_findings
 from vswitchctl.topology.layout_and_policy import without_policy
+from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
@@ -67,6 +68,7 @@ def assemble(source: Source, standalone: StandaloneNodes | None = None) -> Docum
     findings = _merge_findings(source, expansion.findings + shape.findings)
     if shape.topology is None:
         return Document(None, {}, sort_findings(findings))
+    findings += _unreported(findings, empty_selection_warnings(source.data, source.place))
     placing = SourceLocator(expansion, shape, source.place)
     broken = shape.broken | expansion.broken
     found = tuple(issues(shape.topology, broken))
@@ -85,8 +87,13 @@ def _merge_findings(source: Source, findings: Iterable[Finding]) -> list[Finding
 
     A validation message is dropped if the parser has already reported the same line and key.
     """
-    reported = {(finding.line, finding.path) for finding in source.findings}
-    return source.findings + [finding for finding in findings if (finding.line, finding.path) not in reported]
+    return source.findings + _unreported(source.findings, findings)
+
+
+def _unreported(known: Iterable[Finding], findings: Iterable[Finding]) -> list[Finding]:
+    """Return those `findings` whose line and key have no message in `known`."""
+    reported = {(finding.line, finding.path) for finding in known}
+    return [finding for finding in findings if (finding.line, finding.path) not in reported]
 
 
 def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:

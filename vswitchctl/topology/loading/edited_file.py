@@ -16,6 +16,7 @@ from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_yaml
+from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
@@ -164,7 +165,7 @@ def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
 def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
     """Parse a YAML fragment that contains ACLs or groups.
 
-    Return None if the fragment is invalid or cannot be parsed separately from the rest of the file.
+    Return None if the fragment has an error or a warning, or cannot be parsed without the rest of the file.
     """
     if _NON_LOCAL_SYNTAX.search(text) or _TOP_LEVEL_KEY.search(text):
         return None
@@ -173,7 +174,7 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
         return None
     source.data.put("name", "section", source.place)
     shape = check_shape(source.data, source.place)
-    if shape.topology is None or shape.findings:
+    if shape.topology is None or shape.findings or empty_selection_warnings(source.data, source.place):
         return None
     sources = entity_sources(shape.topology, lambda path: place_of(source.data, path, source.place))
     places = {name: place_of_source(location) for name, location in sources.items() if name != "topology"}

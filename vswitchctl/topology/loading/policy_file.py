@@ -5,26 +5,33 @@ The file may contain a whole topology or only that ACL or group.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path as FilePath
 from typing import Any, Final, Literal
 
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.state.intent import PolicyChange
-from vswitchctl.topology.document import sort_findings
+from vswitchctl.topology.document import Finding, sort_findings
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import place_of_file, read_text
+from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source
 from vswitchctl.topology.loading.model_validation import check_shape
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
-def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) -> PolicyChange:
+def load_entry(
+    path: FilePath,
+    section: Literal["acls", "groups"],
+    name: str,
+    warn: Callable[[list[Finding]], object] = lambda _: None,
+) -> PolicyChange:
     """Load the ACL or group `name` from a file. Raise InvalidTopology if it is malformed.
 
     The file may contain a whole topology or just that ACL or group. Checks that need the rest of the topology
-    run later, in the daemon.
+    run later, in the daemon. `warn` receives the warnings about the definition.
     """
     source = read_source(path)
     data = _extract_entry(source.data, section, name)
@@ -40,9 +47,11 @@ def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) ->
         )
     if source.findings:
         raise InvalidTopology(sort_findings(source.findings))
-    shape = check_shape(_wrap_in_topology(data, section, name, source.place), source.place)
+    topology_data = _wrap_in_topology(data, section, name, source.place)
+    shape = check_shape(topology_data, source.place)
     if shape.topology is None or shape.findings:
         raise InvalidTopology(sort_findings(shape.findings))
+    warn(empty_selection_warnings(topology_data, source.place))
     place = data.place if isinstance(data, MarkedDict | MarkedList) else source.place
     lines = tuple(rule_place.line for rule_place in data.places) if isinstance(data, MarkedList) else ()
     return PolicyChange(section, name, getattr(shape.topology, section)[name], str(place), lines)
