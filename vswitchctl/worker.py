@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Callable
 
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
@@ -18,6 +20,20 @@ DEFECT_SECONDS = 10.0
 
 Each failure logs a traceback. A call to `Worker.wake` ends the wait early.
 """
+
+REPORTED_FAILURES = 3
+"""A background task is reported once it has failed this many times in a row."""
+
+TOLERATED_SECONDS = scaled(20.0)
+"""An expected error must also last this long, because it is normal during a restart or an election."""
+
+_failing: dict[Worker, str] = {}
+"""A message for each worker of this process that keeps failing. Only a worker's thread writes its entry."""
+
+
+def failing_tasks() -> list[str]:
+    """Return a message for each background task that keeps failing and has not succeeded since."""
+    return sorted(_failing.copy().values())
 
 
 class Worker:
@@ -40,6 +56,8 @@ class Worker:
         self._changed = threading.Condition()
         self._dirty = True
         self._closed = False
+        self._failures = 0
+        self._failing_since = 0.0
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     def start(self) -> None:
@@ -72,14 +90,31 @@ class Worker:
                     self._changed.wait_for(lambda: self._closed, self._settle)
                 self._dirty = False
                 if self._closed:
+                    self._forget_failures()
                     return
             try:
                 timeout = self._work()
             except VswitchctlError as error:
                 LOG.warning("the background task '%s' failed and will be retried: %s", self._name, error)
+                self._count_failure(error.message, TOLERATED_SECONDS)
                 timeout = RETRY_SECONDS
-            except Exception:  # Keep the thread running even if the task has a bug.
+            except Exception as error:  # Keep the thread running even if the task has a bug.
                 LOG.exception(
                     "the background task '%s' failed with an internal error and will be retried", self._name
                 )
+                self._count_failure(f"vswitchctl has a defect ({type(error).__name__})", 0.0)
                 timeout = DEFECT_SECONDS
+            else:
+                self._forget_failures()
+
+    def _count_failure(self, reason: str, tolerated_seconds: float) -> None:
+        now = time.monotonic()
+        if not self._failures:
+            self._failing_since = now
+        self._failures += 1
+        if self._failures >= REPORTED_FAILURES and now - self._failing_since >= tolerated_seconds:
+            _failing[self] = f"the background task '{self._name}' keeps failing: {reason}"
+
+    def _forget_failures(self) -> None:
+        self._failures = 0
+        _failing.pop(self, None)

@@ -234,7 +234,7 @@ def test_changes_by_others_are_noticed_and_our_own_are_not(watched: Watched) -> 
     flows = lookups(1000)
     watched.driver.apply("br0", flows, ())
     watched.driver.apply("br0", lookups(500, port=7), list(flows)[900:])
-    watched.ovs.ofctl("add-flow", "br0", "table=81,actions=drop")
+    watched.ovs.ofctl("add-flow", "br0", "table=81,cookie=0x761122334455ffff,actions=drop")
     assert len(watched.driver.read("br0").owned) == 900
     assert watched.events.empty()
     watched.ovs.ofctl("del-flows", "br0", "table=80")

@@ -1,4 +1,4 @@
-"""The rows of the table of faults in which Open vSwitch or a whole host stops."""
+"""The rows of the table of faults in which Open vSwitch or a whole host stops, or a foreign flow appears."""
 
 import json
 
@@ -57,7 +57,19 @@ def switch_fault(name, inject, repair):
     )
 
 
+FOREIGN_FLOW = "table=0,priority=65535,udp,udp_dst=9"
+
 FAULTS = (
+    Fault(
+        "another program adds a flow",
+        lambda lab: lab.run("hv3", "ovs-ofctl", "add-flow", "br-3", f"{FOREIGN_FLOW},actions=NORMAL"),
+        lambda lab: lab.run("hv3", "ovs-ofctl", "--strict", "del-flows", "br-3", FOREIGN_FLOW),
+        works=reaches_hv3,
+        kind="switch",
+        host="hv3",
+        words=("bridge br-3", "1 flow from other programs"),
+        breaks=False,
+    ),
     switch_fault("ovs-vswitchd has ended", kill_switch, lambda lab: signal_supervisor(lab, "CONT")),
     switch_fault(
         "ovs-vswitchd hangs", lambda lab: signal_switch(lab, "STOP"), lambda lab: signal_switch(lab, "CONT")

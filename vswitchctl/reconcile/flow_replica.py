@@ -81,6 +81,10 @@ class FlowReplica:
             self._flows[bridge] = self._read_now(bridge)
         return self._flows[bridge]
 
+    def count_foreign(self) -> dict[str, int]:
+        """Return the number of foreign flows on each cached bridge that has any, without reading."""
+        return {bridge: len(flows.foreign) for bridge, flows in self._flows.items() if flows.foreign}
+
     def _read_now(self, bridge: str) -> ObservedFlows:
         """Read the flows of a bridge from the switch.
 

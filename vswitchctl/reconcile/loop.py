@@ -425,6 +425,7 @@ class Loop:
             ovs=devices.ovs,
             netlink=devices.netlink,
             domains=None if self.domains is None else self.domains.read(),
+            foreign_flows=self.replica.count_foreign(),
         )
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)

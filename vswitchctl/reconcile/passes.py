@@ -136,6 +136,8 @@ class Pass:
     ovs: ObservedOvs | None = None
     netlink: ObservedNetlink | None = None
     domains: ObservedDomains | None = None
+    foreign_flows: Mapping[str, int] = field(default_factory=dict)
+    """The number of other programs' flows on each bridge that has any."""
 
 
 class Watcher:

@@ -114,8 +114,8 @@ def test_flow_stats_of_any_bytes_are_read_or_refused(bodies: list[bytes]) -> Non
         assert "bytes" in str(error)
 
 
-def update(event: int, table: int = 80, length: int = 24) -> bytes:
-    return pack(">HHB", length, event, table) + bytes(19)
+def update(event: int, table: int = 80, length: int = 24, cookie: int = MAGIC) -> bytes:
+    return pack(">HHB11xQ", length, event, table, cookie)
 
 
 @pytest.mark.parametrize(
@@ -129,13 +129,14 @@ def update(event: int, table: int = 80, length: int = 24) -> bytes:
         (update(2), True),
         (update(3), True),
         (update(1, table=81), False),
+        (update(1, table=81, cookie=0), True),
         (pack(">HHI", 8, 4, 1) + update(1, table=81) + update(2), True),
         (update(1, table=81, length=0), True),
         (b"\0", True),
     ],
     ids=[
         *("nothing", "our own", "paused", "resumed", "added", "removed", "modified", "learned"),
-        *("several", "length 0", "cut off"),
+        *("foreign among the learned", "several", "length 0", "cut off"),
     ],
 )
 def test_drift(updates: bytes, changed: bool) -> None:

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.doctor.boot import boot_findings
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
-from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findings
+from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findings, task_findings
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
 from vswitchctl.diagnostics.doctor.tunnel_reports import foreign_report_findings
 from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
@@ -34,7 +34,6 @@ from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.model.flow import cookie, table_id
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
 from vswitchctl.model.state.host_facts import (
@@ -55,8 +54,6 @@ from vswitchctl.model.state.restarts import restart_problems
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.verify import ProtectionView
-from vswitchctl.pipeline.cookies import is_ours
-from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.reconcile.flow_dry_run import refused_flows
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import UNIX, Settings
@@ -128,7 +125,7 @@ class Doctor:
             {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
         )  # fmt: skip
         facts = host_facts(self._settings, sources, "", ping_hosts=False)
-        return findings(facts, has_health=True)
+        return *findings(facts, has_health=True), *task_findings(loop.host)
 
     @property
     def _settings(self) -> Settings:
@@ -170,21 +167,8 @@ class Doctor:
 
     def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
         return (
-            {bridge: self._count_foreign_flows(bridge) for bridge in ovs.owned.bridges},
+            {bridge: len(self._loop.flows(bridge).foreign) for bridge in ovs.owned.bridges},
             {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
-        )
-
-    def _count_foreign_flows(self, bridge: str) -> int:
-        """Count the flows that other programs added to a bridge.
-
-        Tables with learned flows are read from the switch, because their cached copy may be outdated. The
-        loop keeps running during that dump, so that a periodic check cannot delay a migration's switch-over.
-        """
-        with self._loop.paused():
-            foreign = tuple(self._loop.flows(bridge).foreign)
-        learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
-        return sum(table_id(key) not in LEARNED_IDS for key in foreign) + sum(
-            not is_ours(cookie(flow.value)) for flow in learned
         )
 
 

@@ -1,4 +1,4 @@
-"""Report topologies that do not compile and reconcile loops that hang."""
+"""Report topologies that do not compile, reconcile loops that hang and background tasks that fail."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from collections.abc import Iterator
 
 from vswitchctl.model.state.resources import whole_topology
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import processes_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
+from vswitchctl.worker import failing_tasks
 
 
 def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:
@@ -32,6 +34,19 @@ def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:
                     "traceback is in the daemon's log"
                 ),
             )
+
+
+def task_findings(host: str) -> Iterator[FindingView]:
+    """Yield a warning for each background task of this daemon that keeps failing."""
+    for problem in failing_tasks():
+        yield FindingView(
+            area="daemon",
+            check="background tasks",
+            level="warning",
+            found=problem,
+            remedy="the daemon retries the task. To find the cause, read its log: journalctl -u vswitchctl",
+            cause=processes_cause(host),
+        )
 
 
 def hang_findings(loop: LoopHandle) -> Iterator[FindingView]:

@@ -11,6 +11,7 @@ from vswitchctl.diagnostics.health import processes
 from vswitchctl.diagnostics.health.external_bridges import observe_external_bridges
 from vswitchctl.diagnostics.health.fault_detectors import FaultDetector
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.foreign_flows import observe_foreign_flows
 from vswitchctl.diagnostics.health.libvirt import observe_libvirt
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
@@ -47,8 +48,12 @@ def create_health_checks(
         Observer(("vm-interface",), InterfaceObserver(loop).observe, order=120),
         *(observer for feature in features for observer in feature.observers),
     ]
-    extensions = [extension for feature in features for extension in feature.extensions]
-    for extension in (Observer(("switch",), observe_external_bridges), *extensions):
+    extensions = [
+        Observer(("switch",), observe_external_bridges),
+        Observer(("switch",), observe_foreign_flows),
+        *(extension for feature in features for extension in feature.extensions),
+    ]
+    for extension in extensions:
         position = [observer.kinds for observer in observers].index(extension.kinds)
         observers[position] = _extend(observers[position], extension)
     detectors = [detector for feature in features for detector in feature.fault_detectors]

@@ -11,9 +11,17 @@ from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.model.views.health import (
+    Blockage,
+    Health,
+    HealthView,
+    host_cause,
+    processes_cause,
+    switch_cause,
+)
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
+from vswitchctl.worker import failing_tasks
 
 SWITCH_TIMEOUT: Final = scaled(2.5)
 """ovs-vswitchd counts as stopped if it does not reply within this many seconds."""
@@ -35,7 +43,9 @@ def _observe_host(
     sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HealthSnapshot
 ) -> Iterator[HealthView]:
     host = snapshot.host
-    problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.snapshot().hang else [])]
+    problems = [*process_problems(), *failing_tasks()]
+    if sources.loop.snapshot().hang:
+        problems.append("its reconcile loop hangs")
     if not problems:
         yield HealthView(kind="host", name=host, health=Health.OK)
         return
@@ -45,7 +55,7 @@ def _observe_host(
         health=Health.DEGRADED,
         reason=f"host {host} has a problem: {'; '.join(problems)}",
         remedy=f"Show the details: vswitchctl doctor --host {host}",
-        cause=f"processes:{host}",
+        cause=processes_cause(host),
         explained_by=(switch_cause(host), host_cause(host)),
     )
 

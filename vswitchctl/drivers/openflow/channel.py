@@ -28,6 +28,8 @@ from vswitchctl.drivers.openflow.wire import (
 )
 from vswitchctl.errors import Unreachable
 from vswitchctl.pipeline.app import is_learned_table
+from vswitchctl.pipeline.cookies import is_ours
+from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 
@@ -50,6 +52,9 @@ reporting flow changes. RESUMED means that reporting has started again.
 
 _UPDATE = Struct(">HHB")
 """The binary format of the first three fields of a flow monitor update: length, event and table."""
+
+_COOKIE = slice(16, 24)
+"""The position of the cookie in ofp_flow_update_full (OpenFlow 1.4.1 section 7.3.5.17)."""
 
 _MULTIPART = Struct(">HH4x")
 
@@ -283,8 +288,8 @@ def _has_more_parts(reply: Reply) -> bool:
 def reports_drift(updates: bytes) -> bool:
     """Return whether OpenFlow flow monitor updates show that another program has changed flows.
 
-    Flows from `learn` actions do not count, so their tables are ignored. Return True for a malformed update,
-    so that the daemon reads all flows again.
+    Flows from `learn` actions do not count. Return True for a malformed update, so that the daemon reads all
+    flows again.
     """
     offset = 0
     while offset < len(updates):
@@ -293,7 +298,14 @@ def reports_drift(updates: bytes) -> bool:
         length, event, table = _UPDATE.unpack_from(updates, offset)
         if length < 8 or event == _RESUMED:
             return True
-        if event not in {_ABBREVIATED, _PAUSED} and not is_learned_table(table):
+        if event not in {_ABBREVIATED, _PAUSED} and not _is_learned(table, updates[offset : offset + length]):
             return True
         offset += length
     return False
+
+
+def _is_learned(table: int, update: bytes) -> bool:
+    """Check whether a `learn` action made a flow. Those of third-party apps may use any cookie."""
+    if table in LEARNED_IDS:
+        return is_ours(int.from_bytes(update[_COOKIE], "big"))
+    return is_learned_table(table)

@@ -43,6 +43,9 @@ FIREWALL = "firewall:"
 MISSING_BRIDGE = "missing-bridge:"
 """The start of the root cause IDs that mean "this external Linux bridge does not exist"."""
 
+FOREIGN_FLOWS = "foreign-flows:"
+"""The start of the root cause IDs that mean "another program has added flows to this bridge"."""
+
 
 class Blockage(View):
     """A filter that describes which packets are lost because of a fault.
@@ -151,8 +154,8 @@ class HealthView(OnHost):
 
     @property
     def is_about_open_vswitch(self) -> bool:
-        """Distinguish Open vSwitch from a Linux bridge, which has the kind 'switch' too."""
-        return self.kind == "switch" and not self.cause.startswith((FIREWALL, MISSING_BRIDGE))
+        """Distinguish Open vSwitch from a single bridge, whose faults have the kind 'switch' too."""
+        return self.kind == "switch" and not self.cause.startswith((FIREWALL, MISSING_BRIDGE, FOREIGN_FLOWS))
 
 
 ReadHealth = Callable[[Collection[PartKind]], Sequence[HealthView]]
@@ -182,6 +185,11 @@ def is_switch_stopped(views: Iterable[HealthView]) -> bool:
 def host_cause(host: str) -> str:
     """Return the ID of the root cause "this host is unreachable"."""
     return f"host:{host}"
+
+
+def processes_cause(host: str) -> str:
+    """Return the ID of the root cause "a process or a background task of this host keeps failing"."""
+    return f"processes:{host}"
 
 
 def switch_cause(host: str) -> str:

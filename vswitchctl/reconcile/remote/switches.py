@@ -246,6 +246,9 @@ class RemoteSwitches(Watcher):
             outcomes=outcomes,
             desired=merge_desired(done.desired, passes),
             ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
+            foreign_flows={
+                bridge: count for one in (done, *passes) for bridge, count in one.foreign_flows.items()
+            },
             changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
         )
 

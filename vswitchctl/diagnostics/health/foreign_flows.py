@@ -1,0 +1,34 @@
+"""Report the flows that other programs have added to the bridges of vswitchctl."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.model.views.health import FOREIGN_FLOWS, Health, HealthView
+from vswitchctl.plurals import counted
+
+
+def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    """Yield a fault for each bridge on which the last reconcile pass has seen foreign flows."""
+    bridges = snapshot.last_pass.desired.ovs.bridges
+    for name, count in sorted(snapshot.last_pass.foreign_flows.items()):
+        if name in bridges:
+            yield HealthView(
+                kind="switch",
+                name=name,
+                topology=bridges[name].owner.topology,
+                entity=bridges[name].owner.entity,
+                health=Health.DEGRADED,
+                reason=f"bridge {name} of host {snapshot.host} has {counted(count, 'flow')} from other "
+                "programs, which may bypass tenant isolation and ACLs",
+                remedy=foreign_flow_remedy(name, snapshot.host),
+                cause=f"{FOREIGN_FLOWS}{snapshot.host}:{name}",
+            )
+
+
+def foreign_flow_remedy(bridge: str, host: str) -> str:
+    return (
+        f"Run 'vswitchctl flows {bridge} --host {host}', and delete the flows that belong to no topology "
+        "with 'ovs-ofctl del-flows'."
+    )
