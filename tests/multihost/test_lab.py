@@ -180,6 +180,12 @@ def test_a_verification_is_of_every_host(healed: Lab) -> None:
         assert f"red-1:eth0 → red-2:eth0, icmp (IPv4): {expected}" in verify(1)
     finally:
         healed.run("hv2", "ovs-ofctl", "del-flows", "br-2", "cookie=0/-1,table=0,icmp")
+    healed.run("hv2", "ovs-ofctl", "-O", "OpenFlow14", "add-group", "br-2", "group_id=1,type=all")
+    try:
+        said = verify(1)
+        assert "not proven: bridge br-2 of host hv2 has 1 OpenFlow group" in said and "holds" not in said
+    finally:
+        healed.run("hv2", "ovs-ofctl", "-O", "OpenFlow14", "del-groups", "br-2")
     healed.ok("fail", "mgmt", "hv2")
     said = verify(1)
     assert "packets: on host 'hv2': host 'hv2' does not reply" in said

@@ -181,7 +181,8 @@ def trace(
 
     The exit code is 2 if the packet or its reply is dropped. The exit code is also 2 if a network fault would
     cause the loss of the packet or its reply. An example of a network fault is an uplink that has no carrier.
-    With --live, the exit code is 2 if any packet was dropped.
+    With --live, the exit code is 2 if any packet was dropped. The exit code is 1 if the trace cannot follow
+    the packet, for example through the action NORMAL of another program's flow.
     """
     from vswitchctl.model.views.trace import TraceRequest
 
@@ -212,6 +213,8 @@ def trace(
         print_flows(view)
     else:
         print_stages(view)
+    if (view.back or view.forth).verdict == "unknown":
+        raise typer.Exit(1)
     if not view.delivered:
         raise typer.Exit(EXIT_BLOCKED)
 

@@ -42,7 +42,8 @@ def print_stages(view: TraceView) -> None:
         translations = "".join(f"; {stage.text}" for stage in view.back.stages if stage.kind == "nat")
         lines.append(_line("reply", f"the reply reaches {view.source}{translations}"))
     elif view.back is not None:
-        lines += ["", "The reply does not arrive:", *map(_stage_line, view.back.stages)]
+        title = "The reply may arrive:" if view.back.verdict == "unknown" else "The reply does not arrive:"
+        lines += ["", title, *map(_stage_line, view.back.stages)]
     print_lines((*lines, "", view.sentence))
 
 

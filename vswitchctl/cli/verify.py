@@ -63,12 +63,10 @@ def verify(
     The command checks the reachability of every pair of endpoints, and the isolation of every tenant. It also
     checks that no endpoint can reach a host's IP stack, and lists the assumptions that it had to make.
 
-    The exit code is 1 if the verification fails. The verification fails if the installed flows do not match
-    the topology. The verification also fails if the topology does not meet an expectation in the 'expect'
-    section of the topology file. The verification also fails if a host's IP stack is not protected against
-    traffic from endpoints. The verification also fails if the command cannot query one of the hosts. The
-    verification also fails if two endpoints are allowed to communicate but a network fault blocks their
-    traffic.
+    The exit code is 1 if the flows differ from the topology, if an entry of its 'expect' section does not
+    hold, if a host's IP stack is not protected, or if a fault blocks allowed traffic. It is also 1 if the
+    result is not proven, because a host cannot be queried or a bridge has flows or groups of another program
+    or of a third-party app.
     """
     from vswitchctl.cli.plan_text import first_lines
     from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view

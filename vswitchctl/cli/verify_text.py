@@ -59,6 +59,7 @@ def print_view(view: VerifyView) -> None:
         print_text(line)
     for assertion in view.assertions:
         print_text(assertion_line(assertion))
+    _print_lines(f"not proven: {unknown.reason}. {unknown.remedy}" for unknown in view.unknowns)
     for line in view.proof.unproven:
         print_text(f"not proven: {line}")
     _print_lines(
@@ -263,12 +264,17 @@ def _flow_text(one: DifferenceView) -> str:
 def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
     """Yield lines that say whether each tenant is isolated from each other tenant.
 
-    If many pairs of tenants are isolated, a single line summarizes those pairs.
+    If many pairs of tenants are isolated, or are unproven for a common reason, one line summarizes them.
     """
     isolated = [result for result in found if result.status == "holds"]
     many = len(isolated) > MAX_LINES
+    unknown = [result for result in found if result.reason]
+    many_unknown = len(unknown) > MAX_LINES
+    if many_unknown:
+        yield f"tenant isolation is not proven for {len(unknown)} pairs of tenants: {unknown[0].reason}"
     for result in found:
-        if not (many and result.status == "holds"):
+        is_summarized = (many and result.status == "holds") or (many_unknown and result.reason)
+        if not is_summarized:
             yield isolation_line(result)
         if result.mirrors and result.status != "declared":
             yield _mirror_line(result)
@@ -299,25 +305,31 @@ def isolation_line(one: IsolationView) -> str:
         routed = f"tenants {one.tenant} and {one.other} are connected by {noun} {routers}"
         mirrored = _mirror_line(one)
         return "; ".join(text for text, causes in ((routed, one.routers), (mirrored, one.mirrors)) if causes)
-    if one.status == "unproven" and one.exposed:
+    if one.status == "unproven":
+        return _unproven_line(one)
+    return (
+        f"tenant isolation holds: no packet of tenant {one.tenant} reaches tenant {one.other} (traced "
+        f"packets: {one.traces}, tested endpoint pairs: {one.pairs})"
+    )
+
+
+def _unproven_line(one: IsolationView) -> str:
+    if one.exposed:
         return (
             f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because packets "
             "can bypass the switch"
         )
-    if one.status == "unproven" and one.lost:
+    if one.reason:
+        return f"the isolation of tenant {one.tenant} from tenant {one.other} is not proven: {one.reason}"
+    if one.lost:
         return (
             f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}. Some traces are "
             "incomplete, because the packets go to hosts that cannot be queried (incomplete traces: "
             f"{one.lost} of {one.traces}). The completed traces did not reach tenant {one.other}"
         )
-    if one.status == "unproven":
-        return (
-            f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because no packet "
-            f"of tenant {one.tenant} could be traced"
-        )
     return (
-        f"tenant isolation holds: no packet of tenant {one.tenant} reaches tenant {one.other} (traced "
-        f"packets: {one.traces}, tested endpoint pairs: {one.pairs})"
+        f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because no packet "
+        f"of tenant {one.tenant} could be traced"
     )
 
 
@@ -348,12 +360,16 @@ def summary(view: VerifyView) -> str:
         verdict = "a security measure on a host is missing or faulty"
     elif view.mirror_ports:
         verdict = f"a mirror that vswitchctl does not manage sends packets to {', '.join(view.mirror_ports)}"
+    elif view.has_unknown_flows:
+        verdict = "it is not proven that the flows match the topology"
     elif proof.beyond:
         verdict = f"{counted(proof.beyond, 'packet')} could not be traced on other hosts"
     elif view.blocked:
         verdict = (
             f"faults block {counted(len({pair for fault in view.blocked for pair in fault.pairs}), 'pair')}"
         )
+    elif view.unknowns:
+        verdict = "the checked packets match the topology, but the others are not proven"
     else:
         verdict = "isolation is not proven" if view.isolation_lost else "the flows match the topology"
     reachable = f"reachable endpoint pairs (within a tenant or through a router): {reach} of {pairs}"

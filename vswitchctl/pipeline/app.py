@@ -22,6 +22,9 @@ _installed_tables: dict[int, Table] = {}
 A running daemon keeps using the cached tables, even if another plugin is installed later.
 """
 
+_third_party_apps: set[str] = set()
+"""The names of the loaded apps that do not come with vswitchctl."""
+
 
 class App(Protocol):
     """A plugin that compiles the flows of one network feature.
@@ -107,7 +110,10 @@ def load_apps() -> tuple[App, ...]:
     apps: list[App] = []
     for entry in entry_points(group=APP_GROUP):
         registered = entry.load()
-        apps += registered if isinstance(registered, list) else [registered]
+        loaded = registered if isinstance(registered, list) else [registered]
+        apps += loaded
+        if entry.module.partition(".")[0] != "openflow_apps":
+            _third_party_apps.update(app.name for app in loaded)
     apps.sort(key=lambda app: app.name)
     if not apps:
         raise InternalError(
@@ -124,6 +130,11 @@ def load_apps() -> tuple[App, ...]:
                 )
     _installed_tables.update(collect_tables(apps))
     return tuple(apps)
+
+
+def is_third_party(app: str) -> bool:
+    """Check whether the loaded app with this name comes from another package."""
+    return app in _third_party_apps
 
 
 def collect_tables(apps: Iterable[App]) -> dict[int, Table]:

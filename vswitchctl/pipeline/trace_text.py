@@ -1,6 +1,7 @@
 """Parse the output of `ofproto/trace` in Open vSwitch 3.1 to 4.0. See ovs-vswitchd(8).
 
-The parser skips unknown lines, because other versions may print more details.
+The parser skips unknown lines, because other versions may print more details. An unknown action is different,
+because it could send the packet anywhere, so `find_unknown_action` reveals it.
 """
 
 from __future__ import annotations
@@ -10,7 +11,15 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from vswitchctl.pipeline.cookies import is_ours
-from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, MIRROR_TABLES, PUNT
+from vswitchctl.pipeline.tables import (
+    AUDIT_KEY,
+    AUDIT_LEARNING,
+    AUDIT_RECORD,
+    BOND,
+    MIRROR_TABLES,
+    PUNT,
+    UNDERLAY,
+)
 
 _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id})
 """These tables only report or record a packet, so they are not part of the packet's path."""
@@ -32,6 +41,20 @@ See xlate_actions in ofproto-dpif-xlate.c.
 """
 _MIRROR_TABLE_IDS = frozenset(table.id for table in MIRROR_TABLES)
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
+_ACTION = re.compile(r"[A-Za-z]\w*([:(]\S*)?")
+"""A pattern for an action. The remarks that a trace prints among the actions contain spaces."""
+_KNOWN_ACTION = re.compile(
+    r"(drop|IN_PORT|goto_table|resubmit|clone|conjunction|check_pkt_larger|multipath|learn|meter|note"
+    r"|ct|ct_clear|nat|load|move|set_field|write_metadata|push|pop|mod_\w+|dec_ttl"
+    r"|push_vlan|pop_vlan|strip_vlan|set_queue|pop_queue)\b"
+    r"|output:(\d|\w+\[)|output\(port=TABLE,|controller\(userdata=76\."
+)
+"""A pattern for the actions of ovs-actions(7) that send the packet nowhere, or to where the parser follows.
+
+An output to the port TABLE sends nothing (see `actions.apart`), and the byte 0x76 marks our own packet-ins.
+"""
+_OWN_EXITS = frozenset({(BOND.id, "NORMAL"), (UNDERLAY.id, "LOCAL")})
+"""The tables and actions with which our flows hand a frame to a bond or to the host, where a trace ends."""
 
 
 class TraceStep(NamedTuple):
@@ -46,6 +69,16 @@ class TraceStep(NamedTuple):
     priority: int | None
     cookie: int
     actions: tuple[str, ...]
+
+
+def find_unknown_action(step: TraceStep) -> str:
+    """Return an action after which the packet cannot be followed, such as NORMAL or group:1, or ''."""
+    for action in step.actions:
+        if _KNOWN_ACTION.match(action) or not _ACTION.fullmatch(action):
+            continue
+        if not is_ours(step.cookie) or (step.table, action) not in _OWN_EXITS:
+            return action
+    return ""
 
 
 class Output(NamedTuple):
@@ -164,10 +197,10 @@ class _TraceParser:
         """Check whether a trace line is about a copy for a declared sensor, and not about the packet itself.
 
         A table that a flow's last action visits is not indented further (oftrace_node_print_details in
-        ofproto-dpif-trace.c). A foreign flow is never skipped, because it could send the copy anywhere.
+        ofproto-dpif-trace.c).
         """
         column = self.mirror_column
-        if rule and not rule[3] and not is_ours(int(rule[6] or "0", 16)):
+        if _is_foreign_rule(rule):
             self.mirror_column = None
         elif column is None or indent < column or (indent == column and not rule):
             self.mirror_column = indent if rule and int(rule[2]) in _MIRROR_TABLE_IDS else None
@@ -175,10 +208,11 @@ class _TraceParser:
 
     def _is_in_punt_table(self, line: str, indent: int) -> bool:
         """Check whether a trace line is from a table such as `punt`, which does not forward the packet."""
-        if self.punt_column is not None and indent > self.punt_column:
-            return True
         rule = _RULE.match(line)
-        self.punt_column = indent if rule and int(rule[2]) in _SIDE_TABLES else None
+        if _is_foreign_rule(rule):
+            self.punt_column = None
+        elif self.punt_column is None or indent <= self.punt_column:
+            self.punt_column = indent if rule and int(rule[2]) in _SIDE_TABLES else None
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
@@ -247,6 +281,11 @@ class _TraceParser:
         # Ignore a `drop` line directly after a ct action, because the packet is not really dropped.
         if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
+
+
+def _is_foreign_rule(rule: re.Match[str] | None) -> bool:
+    """Check whether a line shows a foreign flow, which could send a copy anywhere and is never skipped."""
+    return rule is not None and not rule[3] and not is_ours(int(rule[6] or "0", 16))
 
 
 def parse_trace(text: str) -> Traced:

@@ -22,6 +22,7 @@ from vswitchctl.model.views.verify import (
     DifferenceView,
     IsolationView,
     ProofView,
+    UnknownView,
     VerifyProgress,
     VerifyRequest,
     VerifyView,
@@ -200,3 +201,22 @@ def test_a_plan_shows_its_impact_where_it_is_asked_for(cli: CommandLine, api: Se
     assert api.http.post("/topologies:plan", json=document()).json()["impact"] is None
     answer = api.http.post("/topologies:plan", params={"impact": True}, json=document()).json()
     assert answer["impact"]["gained"] == 1
+
+
+@pytest.mark.parametrize(("kind", "code"), [("foreign-flows", 1), ("a-kind-of-the-future", 1), ("limit", 0)])
+def test_something_unknown_is_not_proven(cli: CommandLine, api: Served, kind: str, code: int) -> None:
+    unproven = HOLDS.model_copy(update={"status": "unproven", "reason": "the reason"})
+    unknowns = (UnknownView(kind=kind, reason="the reason", remedy="The remedy."),)
+    api.service.verify_views["pair"] = view(isolation=unproven).model_copy(update={"unknowns": unknowns})
+    result = cli.run("verify", "pair")
+    *_, isolation, unknown, summary = result.out.splitlines()
+    assert isolation == "the isolation of tenant red from tenant blue is not proven: the reason"
+    assert unknown == "not proven: the reason. The remedy."
+    assert "not proven" in summary and result.code == code
+
+
+def test_many_pairs_with_one_reason_take_one_line() -> None:
+    unproven = HOLDS.model_copy(update={"status": "unproven", "reason": "the reason"})
+    assert list(isolation_lines([unproven] * 30)) == [
+        "tenant isolation is not proven for 30 pairs of tenants: the reason"
+    ]

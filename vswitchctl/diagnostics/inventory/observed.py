@@ -8,6 +8,7 @@ from collections.abc import Callable
 import vswitchctl
 from vswitchctl.cluster.liveness import is_daemon_running, is_host_silent
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import REPLY_TIMEOUT
@@ -118,23 +119,13 @@ class ObservedService(DeclaredService):
         """Return the Open vSwitch bridges and Linux bridges that the topologies have on this host."""
         last_pass = self._loop.snapshot().last_pass
         states = Statuses(last_pass)
-        ports = Counter(key.bridge for key in last_pass.desired.ovs.ports)
         masters = Counter(
             end.master
             for veth in last_pass.desired.netlink.veths.values()
             for end in (veth.a, veth.b)
             if end.master
         )
-        views = []
-        for name, bridge in sorted(last_pass.desired.ovs.bridges.items()):
-            status, reason = states.of(bridge.owner)
-            flows, foreign = self._flow_counts(name)
-            views.append(
-                BridgeView(
-                    name=name, kind="bridge", topology=bridge.owner.topology, datapath=bridge.datapath_type,
-                    ports=ports[name], flows=flows, foreign_flows=foreign, status=status, reason=reason,
-                )
-            )  # fmt: skip
+        views = list(ovs_bridge_views(self._loop))
         for name, linux in sorted(last_pass.desired.netlink.linux_bridges.items()):
             if Section.LINKS.has(linux.owner.entity):  # Skip helper bridges that were created for links.
                 continue
@@ -146,13 +137,6 @@ class ObservedService(DeclaredService):
                 )
             )  # fmt: skip
         return tuple(views)
-
-    def _flow_counts(self, bridge: str) -> tuple[int, int]:
-        try:
-            flows = self._loop.at(bridge).flows(bridge)
-        except RetryableError:
-            return 0, 0
-        return len(flows.owned), len(flows.foreign)
 
     def ports(self) -> tuple[PortView, ...]:
         """Return the ports of the managed Open vSwitch bridges on this host."""

@@ -61,6 +61,8 @@ class Hosts:
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
+        self.remote_bridges: list[BridgeView] = []
+        """The Open vSwitch bridges that other hosts have reported so far."""
         self._owners = owners
         self._local_topologies = frozenset(names.intent)
         self._appctl = appctl
@@ -187,8 +189,10 @@ class Hosts:
     def _load_host(self, topology: str, host: str) -> None:
         bridges = [view for view in self._asked(host, "/bridges", BridgeView) if view.topology == topology]
         ports = [view for view in self._asked(host, "/ports", PortView) if view.topology == topology]
+        ovs_bridges = [view.model_copy(update={"host": host}) for view in bridges if view.kind == "bridge"]
         with self._lock:
-            self._remote_host_by_bridge |= {view.name: host for view in bridges if view.kind == "bridge"}
+            self.remote_bridges += ovs_bridges
+            self._remote_host_by_bridge |= {view.name: host for view in ovs_bridges}
             self.names = self.names.beside(build_host_names(bridges, ports))
 
     def _asked(self, host: str, path: str, view: type[V], body: bytes = b"") -> list[V]:

@@ -46,6 +46,7 @@ from vswitchctl.pipeline.trace_text import (
     Output,
     Traced,
     TraceStep,
+    find_unknown_action,
     flow_text,
     headers,
     parse_trace,
@@ -104,7 +105,7 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
 
 
 class TraceCutOff(UserError):
-    """A trace reached the maximum number of `ofproto/trace` runs, probably in a forwarding loop."""
+    """A trace ended before the packet did, by default because it needed too many `ofproto/trace` runs."""
 
     def __init__(
         self,
@@ -286,6 +287,9 @@ class Walker:
     def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
         """Append steps to the traced path. `after` is the index of the step that precedes them."""
         for number, step in enumerate(steps):
+            # Another program's bridge is reached only as the underlay, or by an output that is noted itself.
+            if step.bridge in self._names.bridges and (action := find_unknown_action(step)):
+                self._walk.unfollowed[len(self._walk.steps)] = action
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
 
@@ -295,6 +299,9 @@ class Walker:
         self._walk.outputs[offset + output.step] = output
         end = self._names.behind.get(port) or self._names.services.get(port)
         if end is None:
+            step = traced.steps[output.step]
+            if step.bridge in self._names.bridges and not cookies.is_ours(step.cookie):
+                self._walk.unfollowed.setdefault(offset + output.step, f"output:{output.port}")
             return False
         if output.vid is not None and f"{end}.{output.vid}" in self._names.vlans:
             end = f"{end}.{output.vid}"

@@ -179,6 +179,8 @@ def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
     is_delivered = reply.verdict == "delivered"
     outcome = "the reply comes back" if is_delivered else f"the reply does not come back: {reply.sentence}"
     sentence = f"{forth.sentence}; {outcome}"
+    if reply.verdict == "unknown":
+        sentence = f"{forth.sentence}; the fate of the reply is unknown: {reply.sentence}"
     if reply.fault is not None:
         sentence = f"the packet arrives at {to}, but the reply packet is then {reply.sentence}"
     return TraceView(

@@ -91,6 +91,13 @@ class Judge(FlowOrigins):
                     f"currently has virtual IP {goal.floating}"
                 )
             return self._allowed(walk, walk.reached[min(reached)], sentence)
+        if walk.unfollowed:
+            sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
+            return Decision("unknown", sentence, min(walk.unfollowed))
+        return self._missed(walk, packet, source, to, goal)
+
+    def _missed(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
+        """Explain what happens to a packet that is known not to reach its destination."""
         if source.end in walk.reached or (source.via and source.via in walk.reached):
             step = walk.reached.get(source.end, walk.reached.get(source.via, 0))
             if not goal.end:
@@ -201,6 +208,17 @@ MAX_NAMED_ENDPOINTS = 6
 def is_foreign(step: TraceStep) -> bool:
     """Check whether a step matched a flow that vswitchctl did not install."""
     return step.priority is not None and not cookies.is_ours(step.cookie)
+
+
+def describe_unfollowed(walk: Walk) -> str:
+    """Say at which action the trace first lost track of the packet."""
+    number = min(walk.unfollowed)
+    step = walk.steps[number]
+    flow = "a flow that vswitchctl did not install" if is_foreign(step) else "a flow of an OpenFlow app"
+    return (
+        f"the trace cannot follow the packet beyond the action {walk.unfollowed[number]} of {flow}, in table "
+        f"{table_word(step.table)} of bridge {step.bridge}"
+    )
 
 
 def _mirror_sentence(port: str, bridge: str) -> str:

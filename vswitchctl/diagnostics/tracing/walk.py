@@ -55,6 +55,7 @@ class Walk:
     - `ends` lists the steps at which the packet stops inside a bridge.
     - `reached` maps each receiver to the step that delivered the packet.
     - `crossings` maps the first step on a new bridge to the hop that led there.
+    - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
     """
 
@@ -72,6 +73,7 @@ class Walk:
     unresolved: list[str] = field(default_factory=list)
     mirror_ports: dict[int, str] = field(default_factory=dict)
     outputs: dict[int, Output] = field(default_factory=dict)
+    unfollowed: dict[int, str] = field(default_factory=dict)
     is_cut_off: bool = False
 
     def way_to(self, step: int) -> list[int]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import permutations
+from typing import Literal
 
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
@@ -75,7 +76,7 @@ class Isolation:
                 self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def lose(self, source: str) -> None:
-        """Record that a packet could not be fully traced because a host was unavailable."""
+        """Record that a packet could not be traced to its end."""
         tenant = self.implied.endpoints[source].tenant
         self._lost[tenant] = self._lost.get(tenant, 0) + 1
 
@@ -129,11 +130,11 @@ class Isolation:
             hops=tuple(map(self.judge.hop, path)),
         )
 
-    def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
+    def views(self, exposed: int = 0, unknown: str = "") -> tuple[IsolationView, ...]:
         """Report for each pair of tenants whether they are isolated from each other.
 
-        `exposed` is the number of security problems on the hosts, such as missing packet filters. Isolation
-        counts as proven only if this number is 0.
+        `exposed` is the number of security problems on the hosts, such as missing packet filters. `unknown`
+        names something that could not be examined. Isolation counts as proven only if there is neither.
         """
         mirrors = group_cross_tenant_mirrors(self.stored.topology)
         collectors = list(find_collecting_endpoints(self.stored.topology))
@@ -143,7 +144,7 @@ class Isolation:
                 *map(self._describe_mirror, mirrors.get(pair, ())),
                 *(f"{end} is an sFlow collector" for end, tenant in collectors if tenant == pair[1]),
             ]
-            views.append(self._view(*pair, exposed, copies))
+            views.append(self._view(*pair, exposed, copies, unknown))
         return tuple(views)
 
     def _describe_mirror(self, source: MirrorSource) -> str:
@@ -151,7 +152,7 @@ class Isolation:
         return f"{source.summary} ({line})" if line else source.summary
 
     def _view(
-        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str] = ()
+        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str] = (), unknown: str = ""
     ) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
@@ -163,20 +164,18 @@ class Isolation:
         has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
         followed = self._followed.get(tenant, 0)
         unfollowed = self._lost.get(tenant, 0)
-        is_proven = (followed or not has_endpoints) and not unfollowed and not exposed
+        is_proven = (followed or not has_endpoints) and not (unfollowed or exposed or unknown)
+        status: Literal["holds", "declared", "false", "unproven"] = "holds" if is_proven else "unproven"
+        if counterexample:
+            status = "false"
+        # A mirror permits only copies, so the isolation of all other traffic still needs proof.
+        elif routers or (mirrors and is_proven):
+            status = "declared"
         return IsolationView(
             tenant=tenant,
             other=other_tenant,
-            status=(
-                "false"
-                if counterexample
-                else "declared"
-                # A mirror permits only copies, so the isolation of all other traffic still needs proof.
-                if routers or (mirrors and is_proven)
-                else "holds"
-                if is_proven
-                else "unproven"
-            ),
+            status=status,
+            reason=unknown if status == "unproven" else "",
             routers=tuple(routers),
             line=line_of(self.stored, Section.ROUTERS.id(routers[0])) if routers else None,
             mirrors=tuple(mirrors),

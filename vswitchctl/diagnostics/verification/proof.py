@@ -10,6 +10,7 @@ from typing import NamedTuple
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
+from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.views import topology_view
 from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
@@ -18,7 +19,7 @@ from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import reply_destination_mac
 from vswitchctl.diagnostics.tracing.path import Command, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
-from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
+from vswitchctl.diagnostics.tracing.verdict import Destination, Judge, describe_unfollowed
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assertions.check import stored_assertion_views
 from vswitchctl.diagnostics.verification.assumptions import assumptions
@@ -51,6 +52,7 @@ from vswitchctl.diagnostics.verification.sample import (
     choose_sample,
     group_by_policy_and_bridge,
 )
+from vswitchctl.diagnostics.verification.unknowns import find_unknowns, older_host_assumptions
 from vswitchctl.diagnostics.verification.verdicts import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -58,10 +60,12 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.health import ReadHealth
+from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import (
     DifferenceView,
     ProofView,
     ProtectionView,
+    UnknownView,
     VerifyProgress,
     VerifyRequest,
     VerifyView,
@@ -155,6 +159,10 @@ class VerifyService:
         # Treat each port mirror as a possible traffic leak, since flows cannot filter mirrored packets.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         blocked = proof.blocked.views()
+        bridges = [*self._local_bridges(stored, switches), *hosts.remote_bridges]
+        bridges.sort(key=lambda bridge: (bridge.host, bridge.name))
+        unknowns = [unknown for bridge in bridges for unknown in find_unknowns(bridge)]
+        unknowns += proof.unknowns.values()
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
@@ -163,11 +171,16 @@ class VerifyService:
             groups=groups,
             cells=cells,
             differences=(*expectation_views(stored, matrix, set(sources), set(targets)), *proof.differences),
-            isolation=proof.isolation.views(exposed),
+            isolation=proof.isolation.views(exposed, unknowns[0].reason if unknowns else ""),
             proof=proof.view(sample),
             outside=tuple(outside_view(stored, way) for way in proof.outside),
             protections=site.summary,
-            assumptions=(*assumptions(stored.topology, site.views), *site.unread),
+            assumptions=(
+                *assumptions(stored.topology, site.views),
+                *site.unread,
+                *older_host_assumptions(bridges),
+            ),
+            unknowns=tuple(unknowns),
             assertions=stored_assertion_views(stored),
             blocked=blocked,
             other_faults=proof.blocked.other_faults(faults.of_topology(stored.topology.name)),
@@ -175,6 +188,14 @@ class VerifyService:
             unresolved=tuple(sorted(proof.unresolved)),
         )
         yield VerifyProgress(done=proof.done, total=proof.done, result=view)
+
+    def _local_bridges(self, stored: Stored, switches: Switches) -> list[BridgeView]:
+        """Return the topology's bridges on this host. A stopped switch is reported by the traces."""
+        host = self._loop.host
+        if host in switches.silent:
+            return []
+        views = ovs_bridge_views(self._loop, stored.topology.name)
+        return [view.model_copy(update={"host": host}) for view in views]
 
 
 class _Proof:
@@ -202,6 +223,7 @@ class _Proof:
         self.blocked = BlockedPairs()
         self.unresolved: set[str] = set()
         self.mirror_ports: set[str] = set()
+        self.unknowns: dict[str, UnknownView] = {}
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
         traces = [self._counted(packet.source, self._verify_pair(packet)) for packet in sample.questions]
@@ -212,6 +234,12 @@ class _Proof:
             for way in self._ways(sources, targets)
         ]
         self.isolation.begin(sources, targets)
+        if sample.is_thinned:
+            self._note_unknown(
+                "limit",
+                "the limit on the number of packets leaves some kinds of traffic untested",
+                "Raise --limit, or select fewer endpoints with --from and --to.",
+            )
         total = len(traces)
         yield VerifyProgress(done=0, total=total)
         for _ in trace_in_batches(traces, self._run_commands, self._record_unproven):
@@ -229,7 +257,11 @@ class _Proof:
                 f"the verify command checks at most {MAX_OUTSIDE_PATHS} NAT paths, inbound and "
                 "outbound together"
             )
-            self._unproven[reason] = len(self.outside) - MAX_OUTSIDE_PATHS
+            self._note_unknown(
+                "limit",
+                f"{reason}, but there are {len(self.outside)}",
+                "Select fewer endpoints with --from and --to.",
+            )
         return self.outside[:MAX_OUTSIDE_PATHS]
 
     def _verify_nat_path(self, way: NatPath) -> TraceGenerator[bool]:
@@ -327,6 +359,11 @@ class _Proof:
     def _run_commands(self, commands: Sequence[Command]) -> list[str | UserError]:
         self._traces += len(commands)
         return self._switches.many(commands)
+
+    def _note_unknown(self, kind: str, reason: str, remedy: str) -> None:
+        """Record a reason why isolation is not proven. Further reasons beyond a limit would add nothing."""
+        if len(self.unknowns) < MAX_UNPROVEN_REASONS:
+            self.unknowns[reason] = UnknownView(kind=kind, reason=reason, remedy=remedy)
 
     def _record_unproven(self, error: UserError) -> None:
         self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
@@ -453,7 +490,7 @@ class _Proof:
         """Trace a packet and all of its copies through the network.
 
         If the packet is a reply, the argument `request` must be the trace of the request. Raise
-        HostUnavailable if a host cannot be queried, and TraceCutOff if the path is too long.
+        HostUnavailable if a host cannot be queried, and TraceCutOff if the packet cannot be followed.
         """
         host_errors: list[HostUnavailable] = []
 
@@ -479,8 +516,10 @@ class _Proof:
         self.mirror_ports.update(walk.mirror_ports.values())
         if source.is_end:
             self.isolation.note(source.end, to, packet, walk)
-        if walk.is_cut_off:
-            raise TraceCutOff
+        if walk.unfollowed or walk.is_cut_off:
+            cut_off = TraceCutOff(describe_unfollowed(walk)) if walk.unfollowed else TraceCutOff()
+            self._note_unknown("incomplete-trace", cut_off.message, "List the flows: vswitchctl flows")
+            raise cut_off
         # Ignore an unavailable host, such as a standby gateway, if NAT still delivered the packet.
         if host_errors and not (walk.translations and walk.reached.keys() == {to}):
             raise host_errors[0]

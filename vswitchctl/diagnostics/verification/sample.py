@@ -31,11 +31,13 @@ class Sample:
 
     - `of` is the number of packets that a complete test would need.
     - `words` tells the user how the sample was chosen. It is empty for a complete test.
+    - `is_thinned` is true if some pairs of endpoint groups lack a packet of some kind.
     """
 
     questions: tuple[SampledPacket, ...]
     of: int
     words: str = ""
+    is_thinned: bool = False
 
 
 def choose_sample(
@@ -61,8 +63,7 @@ def choose_sample(
             f"there are too many packets to test ({len(packets)} packets), so only 1 of every {step} packets "
             "is tested"
         )
-        description = f"{description}; {thinned}"
-        packets = packets[::step]
+        return Sample(tuple(packets[::step]), total, f"{description}; {thinned}", is_thinned=True)
     return Sample(tuple(packets), total, description)
 
 

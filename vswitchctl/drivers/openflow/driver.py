@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
+from struct import Struct
 from typing import TypeVar
 
 from vswitchctl.drivers.conntrack.packets import Packets
@@ -30,6 +31,7 @@ from vswitchctl.drivers.openflow.observed import (
     ObservedFlows,
     add_counts,
     parse_flow_stats,
+    records,
 )
 from vswitchctl.drivers.openflow.os_ken_overrides import Send
 from vswitchctl.drivers.openflow.packets import Handler, PacketIns, packet_out, packet_outs
@@ -41,6 +43,7 @@ from vswitchctl.drivers.openflow.wire import (
     barrier,
     flow_request,
     flush_zone,
+    group_stats_request,
     port_names_request,
     port_request,
     table_request,
@@ -55,6 +58,9 @@ from vswitchctl.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
 """The maximum number of seconds that a request waits for the OpenFlow connection to open."""
+
+_GROUP_STATS = Struct(">H6x")
+"""The start of ofp_group_stats, of which only the length is needed (OpenFlow 1.4.1 section 7.3.5.10)."""
 
 T = TypeVar("T")
 
@@ -295,6 +301,12 @@ class OpenFlowDriver:
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             bodies = request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports")
             return {name: number for body in bodies for name, number in parse_port_names(body)}
+
+    def count_groups(self, bridge: str) -> int:
+        """Return the number of OpenFlow groups on the bridge. Raises Unreachable or ApplyError."""
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            replies = request_multipart(channel, group_stats_request, SESSION_TIMEOUT, "groups")
+            return sum(1 for body in replies for _ in records(body, _GROUP_STATS, "ofp_group_stats"))
 
     def read_meters(self, bridge: str) -> ObservedMeters:
         """Read all meters of the bridge.

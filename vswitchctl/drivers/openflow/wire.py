@@ -118,6 +118,11 @@ def queue_stats_request(xid: int) -> bytes:
     return _serialize(xid, parser.OFPQueueStatsRequest(_PROTOCOL))
 
 
+def group_stats_request(xid: int) -> bytes:
+    """Request the counters of every group."""
+    return _serialize(xid, parser.OFPGroupStatsRequest(_PROTOCOL, flags=0, group_id=ofp.OFPG_ALL))
+
+
 def meter_request(xid: int) -> bytes:
     """Request the configuration of every meter."""
     return _serialize(xid, parser.OFPMeterConfigStatsRequest(_PROTOCOL))

@@ -126,6 +126,17 @@ class BridgeView(OnHost):
     ports: int = 0
     flows: int = 0
     foreign_flows: int = 0
+    foreign_groups: int | None = Field(
+        None,
+        description=(
+            "The number of OpenFlow groups, which are all foreign because vswitchctl creates none. Null if "
+            "the groups were not read."
+        ),
+    )
+    third_party_apps: tuple[str, ...] = Field(
+        (), description="The OpenFlow apps from other packages that have flows on the bridge."
+    )
+    read_error: str = Field("", description="The reason why the flows or the groups could not be counted.")
     status: Status
     reason: str = ""
 

@@ -118,7 +118,7 @@ class Hop(View):
     )
 
 
-Verdict = Literal["delivered", "blocked", "rejected", "dropped", "answered", "elsewhere"]
+Verdict = Literal["delivered", "blocked", "rejected", "dropped", "answered", "elsewhere", "unknown"]
 
 
 class FaultView(OnHost):
@@ -203,7 +203,9 @@ class Way(View):
         )
     )
     bridge: str
-    verdict: Verdict
+    verdict: Verdict = Field(
+        description="The fate of the packet. `unknown` means that the trace cannot follow one of the actions."
+    )
     sentence: str
     hops: tuple[Hop, ...]
     decided: int | None = None
@@ -234,7 +236,7 @@ class TraceView(View):
         description="One sentence that summarizes the trace of the packet and of the reply."
     )
     delivered: bool = Field(
-        description="True if the packet arrives. If a reply was traced, the reply must also arrive."
+        description="True if the packet is known to arrive. If a reply was traced, it must also arrive."
     )
     forth: Way
     back: Way | None = None

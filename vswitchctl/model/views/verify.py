@@ -177,7 +177,7 @@ class IsolationView(View):
         0,
         description=(
             "The number of incomplete packet traces for the tenant. A trace is incomplete if a host or "
-            "switch on the path could not be queried."
+            "switch on the path could not be queried, or if the packet could not be followed."
         ),
     )
     mirrors: tuple[str, ...] = Field(
@@ -188,6 +188,10 @@ class IsolationView(View):
         ),
     )
     counterexample: CounterexampleView | None = None
+    reason: str = Field(
+        "",
+        description="If the result has `unknowns` and the status is `unproven`, the first of their reasons.",
+    )
     exposed: int = Field(
         0,
         description=(
@@ -260,6 +264,20 @@ class AssumptionView(View):
     text: str
 
 
+class UnknownView(OnHost):
+    """Something that `vswitchctl verify` could not examine, so that tenant isolation is not proven."""
+
+    kind: str = Field(
+        description=(
+            "One of `foreign-flows`, `foreign-groups`, `third-party-app`, `unread-bridge`, "
+            "`incomplete-trace` and `limit`. Each kind except `limit` makes the verification fail."
+        )
+    )
+    bridge: str = ""
+    reason: str
+    remedy: str = ""
+
+
 class AssertionView(View):
     """An assertion of the topology file, with its result."""
 
@@ -296,7 +314,7 @@ class ProofView(View):
         0,
         description=(
             "The number of incomplete packet traces in the reachability matrix. A trace is incomplete "
-            "if a host or switch on the path could not be queried."
+            "if a host or switch on the path could not be queried, or if the packet could not be followed."
         ),
     )
 
@@ -350,6 +368,9 @@ class VerifyView(View):
     )
     protections: ProtectionsView = ProtectionsView()
     assumptions: tuple[AssumptionView, ...] = ()
+    unknowns: tuple[UnknownView, ...] = Field(
+        (), description="The flows, groups and packets that the verification could not examine."
+    )
     assertions: tuple[AssertionView, ...] = Field(
         (), description="The results of `expect.never` and `expect.always`, whichever endpoints are traced."
     )
@@ -380,12 +401,19 @@ class VerifyView(View):
     def holds(self) -> bool:
         """Check whether the network behaves as the topology specifies.
 
-        The result is also false if a host or switch could not be queried.
+        The result is also false if a host or switch could not be queried, or has flows of unknown effect.
         """
         leaks = any(check.status == "false" for check in self.isolation)
-        unproven = self.proof.beyond or self.isolation_lost or self.protections.failed
+        unproven = (
+            self.proof.beyond or self.isolation_lost or self.protections.failed or self.has_unknown_flows
+        )
         broken = any(assertion.status != "holds" for assertion in self.assertions)
         return not (self.differences or self.blocked or self.mirror_ports or leaks or unproven or broken)
+
+    @property
+    def has_unknown_flows(self) -> bool:
+        """Check whether something is unknown for a reason other than a limit on the number of packets."""
+        return any(unknown.kind != "limit" for unknown in self.unknowns)
 
     @property
     def isolation_lost(self) -> bool:

@@ -36,6 +36,8 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     stages = [*_source_stages(context, visits), *_path_stages(context, visits)]
     if decision.loss is not None:
         stages += _loss_stages(context, decision.loss)
+    elif decision.verdict == "unknown":
+        return *stages, context.stage_at("switch", last, decision.sentence)
     elif decision.verdict in ("delivered", "elsewhere") and len(ends) > 1:
         stages = [*_shared_stages(context, visits, ends), _multiple_receivers_stage(context, to, ends)]
     elif decision.verdict in ("delivered", "elsewhere", "answered"):

@@ -19,14 +19,21 @@ function describeIsolation({
   routers,
   mirrors = [],
   counterexample,
+  reason,
 }: Schemas["IsolationView"]): string {
   if (status === "false") return `Tenant ${tenant} reaches tenant ${other}: ${counterexample?.sentence}`;
-  if (status === "unproven") return `The isolation of tenant ${tenant} from tenant ${other} is not proven.`;
+  if (status === "unproven")
+    return `The isolation of tenant ${tenant} from tenant ${other} is not proven${reason ? `: ${reason}` : ""}.`;
   return `The topology connects tenant ${tenant} to tenant ${other}: ${[...routers.map((router) => `router ${router}`), ...mirrors].join("; ")}`;
 }
 
 const breaksIsolation = ({ status, lost }: Schemas["IsolationView"]) =>
   status === "false" || (status === "unproven" && lost > 0);
+
+const describeUnknown = ({ reason, remedy }: Schemas["UnknownView"]) => ({
+  reason: `Not proven: ${reason}.`,
+  remedy,
+});
 
 function describeAssertion({ text, line, status, reason }: Schemas["AssertionView"]): string {
   const title = `The assertion "${text}"${line ? ` (${line})` : ""}`;
@@ -46,6 +53,7 @@ function failuresOf(result: Result): ProblemItem[] {
       remedy: `The topology ${expected ? "allows" : "forbids"} this traffic: ${reason}${line ? ` (${line})` : ""}`,
     })),
     ...result.isolation.filter(breaksIsolation).map((check) => ({ reason: describeIsolation(check) })),
+    ...result.unknowns.filter(({ kind }) => kind !== "limit").map(describeUnknown),
     ...result.blocked.map(({ fault, pairs }) => ({
       ...fault,
       reason: `A fault blocks ${count(pairs.length, "pair")}: ${fault.reason}`,
@@ -54,7 +62,7 @@ function failuresOf(result: Result): ProblemItem[] {
     ...result.mirror_ports.map((port) => ({
       reason: `A mirror that vswitchctl does not manage sends packets to ${port}.`,
     })),
-    ...(beyond ? [{ reason: `${count(beyond, "packet")} could not be traced on other hosts.` }] : []),
+    ...(beyond ? [{ reason: `${count(beyond, "packet")} could not be traced to the end.` }] : []),
   ];
   return failures.map(({ reason, remedy }) => ({ severity: "failed", reason, remedy }));
 }
@@ -68,6 +76,9 @@ function remarksOf(result: Result): ProblemItem[] {
         reason: describeAssertion(assertion),
         remedy: assertion.description,
       })),
+    ...result.unknowns
+      .filter(({ kind }) => kind === "limit")
+      .map((unknown) => ({ severity: "unproven", ...describeUnknown(unknown) })),
     ...result.proof.unproven.map((reason) => ({ severity: "unproven", reason })),
     ...result.other_faults.map(({ reason, remedy }) => ({ severity: "warning", reason, remedy })),
     ...result.isolation

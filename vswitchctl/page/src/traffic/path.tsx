@@ -92,7 +92,7 @@ export function Path() {
             <Stages way={trace.forth} topology={trace.topology} generation={generation} />
             {trace.back && (
               <details class="path-reply" open={!trace.delivered}>
-                <summary>{trace.delivered ? "The reply comes back" : "The reply does not come back"}</summary>
+                <summary>{REPLY_TITLES[trace.back.verdict] ?? "The reply does not come back"}</summary>
                 <Stages way={trace.back} topology={trace.topology} generation={generation} />
               </details>
             )}
@@ -103,6 +103,11 @@ export function Path() {
     </>
   );
 }
+
+const REPLY_TITLES: Record<string, string> = {
+  delivered: "The reply comes back",
+  unknown: "The reply may come back",
+};
 
 function PathForm({ query, onSubmit }: { query: PathQuery; onSubmit: (query: PathQuery) => void }) {
   // Edits are discarded when the address of the view changes.

@@ -1,0 +1,54 @@
+"""Describe the Open vSwitch bridges of this host, including the flows that no topology explains."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.inventory.views import Statuses
+from vswitchctl.errors import RetryableError
+from vswitchctl.model.flow import PartedTable
+from vswitchctl.model.views.inventory import BridgeView
+from vswitchctl.pipeline.app import is_third_party
+from vswitchctl.reconcile.handle import LoopHandle
+
+
+def ovs_bridge_views(loop: LoopHandle, topology: str | None = None) -> Iterator[BridgeView]:
+    """Yield the bridges of this host and of its remote switches, optionally only those of one topology."""
+    last_pass = loop.snapshot().last_pass
+    desired = last_pass.desired
+    states = Statuses(last_pass)
+    ports = Counter(key.bridge for key in desired.ovs.ports)
+    for name, bridge in sorted(desired.ovs.bridges.items()):
+        if topology not in (None, bridge.owner.topology):
+            continue
+        status, reason = states.of(bridge.owner)
+        view = BridgeView(
+            name=name,
+            kind="bridge",
+            topology=bridge.owner.topology,
+            datapath=bridge.datapath_type,
+            ports=ports[name],
+            third_party_apps=_third_party_apps(desired.flows.get(name, PartedTable({}))),
+            status=status,
+            reason=reason,
+        )
+        yield view.model_copy(update=_read_counts(loop, name))
+
+
+def _third_party_apps(flows: PartedTable) -> tuple[str, ...]:
+    return tuple(app for app, parts in flows.apps.items() if is_third_party(app) and any(parts.values()))
+
+
+def _read_counts(loop: LoopHandle, bridge: str) -> dict[str, int | str]:
+    """Return the fields of `BridgeView` that come from the switch, as far as it replies."""
+    fields: dict[str, int | str] = {}
+    try:
+        switch = loop.at(bridge)
+        flows = switch.flows(bridge)
+        fields["flows"] = len(flows.owned)
+        fields["foreign_flows"] = len(flows.foreign)
+        fields["foreign_groups"] = switch.openflow.count_groups(bridge)
+    except RetryableError as error:
+        fields["read_error"] = error.message
+    return fields

@@ -1,0 +1,60 @@
+"""Find the flows and groups that the topology does not explain, and that traces therefore cannot judge.
+
+The test packets come from the topology. A flow that matches other packets, such as one TCP port, can connect
+two tenants without changing any trace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+
+from vswitchctl.diagnostics.health.foreign_flows import foreign_flow_remedy
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.views.inventory import BridgeView
+from vswitchctl.model.views.verify import AssumptionView, UnknownView
+from vswitchctl.plurals import counted
+
+
+def find_unknowns(bridge: BridgeView) -> Iterator[UnknownView]:
+    unknown = partial(UnknownView, host=bridge.host, bridge=bridge.name)
+    place = f"bridge {bridge.name} of host {bridge.host}"
+    if bridge.read_error:
+        yield unknown(
+            kind="unread-bridge",
+            reason=f"the flows and groups of {place} cannot be read: {bridge.read_error}",
+            remedy=f"Show the details: vswitchctl doctor --host {bridge.host}",
+        )
+    if bridge.foreign_flows:
+        yield unknown(
+            kind="foreign-flows",
+            reason=f"{place} has {counted(bridge.foreign_flows, 'flow')} that vswitchctl did not install",
+            remedy=foreign_flow_remedy(bridge.name, bridge.host),
+        )
+    if bridge.foreign_groups:
+        groups = counted(bridge.foreign_groups, "OpenFlow group")
+        yield unknown(
+            kind="foreign-groups",
+            reason=f"{place} has {groups} that vswitchctl did not install",
+            remedy="List them with 'ovs-ofctl dump-groups', and delete them with 'ovs-ofctl del-groups'.",
+        )
+    for app in bridge.third_party_apps:
+        yield unknown(
+            kind="third-party-app",
+            reason=f"{place} has flows of the third-party app '{app}'",
+            remedy="Review the flows of the app yourself, or uninstall it and restart the daemon.",
+        )
+
+
+def older_host_assumptions(bridges: Iterable[BridgeView]) -> Iterator[AssumptionView]:
+    """Yield an assumption for each host whose release reports neither groups nor apps."""
+    hosts = {bridge.host for bridge in bridges if bridge.foreign_groups is None and not bridge.read_error}
+    for host in sorted(hosts):
+        yield AssumptionView(
+            kind="older-host",
+            entities=(Section.HOSTS.id(host),),
+            text=(
+                f"Host '{host}' is assumed to have no OpenFlow groups, no third-party apps and no foreign "
+                "flows among its learned flows, because its release does not report them."
+            ),
+        )
