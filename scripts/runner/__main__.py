@@ -43,7 +43,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def list_units(pool: Pool, meanwhile: Sequence[Unit]) -> list[Unit]:
-    """Return the scripts and the units that pytest finds. That takes one core, so others can run meanwhile."""
+    """Return the scripts and the units that pytest finds. That takes one core, so others run meanwhile."""
     file = pool.log_directory / "units"
     log = file.with_suffix(".log")
     command = ["python", "-m", "pytest", "--collect-only", "-qq", "--datapath=userspace"]
