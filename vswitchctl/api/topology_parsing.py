@@ -23,6 +23,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
+from vswitchctl.topology.loading.empty_selections import request_warnings
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, reuse_unchanged_objects
 from vswitchctl.topology.standalone_nodes import standalone_nodes
@@ -185,10 +186,16 @@ async def read_document(
         return None if stored_topology is None else stored_topology.declared
 
     if not is_yaml(request):
-        return await in_thread(waiting, lambda: _parse_json_request(body, stored))
+        document = await in_thread(waiting, lambda: _parse_json_request(body, stored))
+        request.state.warnings = await in_thread(waiting, lambda: _find_json_warnings(body))
+        return document
     document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
     request.state.file = file, body
     return document
+
+
+def _find_json_warnings(body: bytes) -> tuple[Finding, ...]:
+    return request_warnings(from_json(body)["topology"])
 
 
 def _parse_json_request(body: bytes, stored: TopologyLookup) -> TopologyDocument:

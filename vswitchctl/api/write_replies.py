@@ -89,8 +89,9 @@ class Write:
         if wait is not None and view.state is OperationState.FAILED:
             return problem_response(operation_problem(view), headers)
         succeeded = wait is not None and view.state is OperationState.DONE
+        findings = tuple(map(str, getattr(self._request.state, "warnings", ())))
         return Response(
-            view.model_dump_json(),
+            view.model_copy(update={"findings": findings}).model_dump_json(),
             status_code=HTTPStatus.OK if succeeded else HTTPStatus.ACCEPTED,
             media_type="application/json",
             headers=headers,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import Query, Response
+from fastapi import Query, Request, Response
 
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep, Write
@@ -17,6 +17,7 @@ from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Name
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.planning.requests import PolicyRequest
+from vswitchctl.topology.loading.empty_selections import request_warnings
 
 router = noun_router("acls", "/topologies/{topology}")
 
@@ -44,6 +45,7 @@ SourceText = Annotated[
 
 @router.put("/acls/{name}", **WRITE_ROUTE_OPTIONS)
 async def put_acl(
+    request: Request,
     topology: str,
     name: Name,
     rules: tuple[Rule, ...],
@@ -55,6 +57,7 @@ async def put_acl(
 
     The daemon compiles and installs only the rules of this ACL.
     """
+    request.state.warnings = request_warnings({"acls": {name: await request.json()}})
     change = PolicyChange("acls", name, rules, source, _parse_line_numbers(lines, source, len(rules)))
     return await _apply_policy_change(write, topology, change)
 

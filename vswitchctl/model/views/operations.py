@@ -51,3 +51,6 @@ class OperationView(View):
     hosts: tuple[HostProgress, ...] = Field(
         (), description="The progress of the operation on the other hosts of the topology."
     )
+    findings: tuple[str, ...] = Field(
+        (), description="The warnings about the submitted document. Only the reply to the write has them."
+    )

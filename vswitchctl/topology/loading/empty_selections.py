@@ -6,7 +6,9 @@ The models cannot tell an empty value from a missing key, so this check reads th
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import reduce
 from itertools import islice
+from operator import getitem
 from typing import Any, Final
 
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, NUMBERED, PORT_PROTOCOLS, Rule
@@ -30,6 +32,16 @@ def empty_selection_warnings(data: Any, file: Place) -> list[Finding]:
         place = place_of(data, issue.path, file)
         warnings.append(_as_finding(issue, place))
     return warnings
+
+
+def request_warnings(data: Any) -> tuple[Finding, ...]:
+    """Return the warnings for a topology in a JSON request, in which {} is the spelling of the peer 'any'."""
+    warnings = []
+    for issue in islice(_document_issues(data), MAX_FINDINGS):
+        is_any = issue.path[-1] in ("from", "to") and reduce(getitem, issue.path, data) == {}
+        if not is_any:
+            warnings.append(_as_finding(issue, Place("request")))
+    return tuple(warnings)
 
 
 def entry_warnings(path: Path, entry: Entry, place: Place) -> list[Finding]:
