@@ -22,8 +22,6 @@ from vswitchctl.membership.setup import join_cluster
 from vswitchctl.pki import authority, pem
 from vswitchctl.settings import Settings
 
-pytestmark = pytest.mark.default
-
 
 @pytest.fixture
 def member() -> Iterator[Member]:

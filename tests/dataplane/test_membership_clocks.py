@@ -31,8 +31,6 @@ from vswitchctl.pki import authority, pem
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings
 
-pytestmark = pytest.mark.default
-
 YEAR = timedelta(days=365)
 
 

@@ -6,7 +6,6 @@ from ipaddress import ip_interface
 from itertools import permutations
 
 import networkx as nx
-import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -15,8 +14,6 @@ from tests.support.simulation.forwarding import arp_request, attachments, endpoi
 from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.topology.graph.paths import pair
-
-pytestmark = pytest.mark.default
 
 SLOW = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 

@@ -8,8 +8,6 @@ from tests.support.diagnostics import failure_sections
 
 stack = fresh_stack
 
-pytestmark = pytest.mark.default
-
 
 def sections_titled(prefix):
     return [text for title, text in failure_sections() if title.startswith(prefix)]

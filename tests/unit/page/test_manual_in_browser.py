@@ -38,6 +38,7 @@ def reader(
     assert complaints == []
 
 
+@pytest.mark.full
 def test_a_reader_finds_a_page_by_searching(reader: Page) -> None:
     box = reader.get_by_role("searchbox")
     results = reader.locator("#results a")
@@ -61,6 +62,7 @@ def test_a_reader_finds_a_page_by_searching(reader: Page) -> None:
 @pytest.mark.parametrize(
     ("query", "page"), [("--since", "reference/commands"), ("floating IP", "how-to/set-up-nat")]
 )
+@pytest.mark.full
 def test_the_search_finds_options_and_tasks(reader: Page, query: str, page: str) -> None:
     reader.get_by_role("searchbox").fill(query)
     reader.get_by_role("searchbox").press("Enter")
