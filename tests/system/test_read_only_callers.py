@@ -65,7 +65,9 @@ def client(stack, tmp_path):
         (tmp_path / "shared.yaml").write_text(TOPOLOGY)
         stack.apply(tmp_path / "shared.yaml")
         yield connect
-        stack.cli("destroy", "shared", "--yes")
+        destroyed = stack.call("destroy", "shared", "--yes")
+        assert destroyed.returncode == 0
+        assert "deleting tenant 'red' revokes its API tokens" in destroyed.stdout + destroyed.stderr
 
 
 def plan(http: httpx.Client, text: str):

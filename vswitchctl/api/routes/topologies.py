@@ -10,12 +10,13 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from vswitchctl.api.dependencies import HostDep, InventoryDep, caller_of
+from vswitchctl.api.dependencies import HostDep, InventoryDep, TokensDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanBodyDep, PlanRequest
 from vswitchctl.api.plan_all_hosts import planned
+from vswitchctl.api.plan_tokens import with_token_warnings
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
 from vswitchctl.api.topology_validation import document_request, known, validation
@@ -79,7 +80,12 @@ def validate(draft: Draft) -> ValidationView:
 @router.post(":plan", operation_id="plan_topology", openapi_extra=TOPOLOGY_REQUEST_BODY)
 @access(Role.VIEWER)
 def plan(
-    request: Request, document: PlanBodyDep, host: HostDep, flows: bool = False, impact: bool = False
+    request: Request,
+    document: PlanBodyDep,
+    host: HostDep,
+    tokens: TokensDep,
+    flows: bool = False,
+    impact: bool = False,
 ) -> PlanView:
     """Return the changes that applying this document would make on all hosts of the topology.
 
@@ -96,6 +102,8 @@ def plan(
     change = PlanRequest(lambda: host.planner.propose(asked), flows, impact)
     view = planned(request, hosts, own=plan_locally, body=document, change=change)
     findings = tuple(map(str, getattr(request.state, "warnings", ())))
+    if not caller_of(request).host:
+        view = with_token_warnings(view, tokens, stored, document.topology.tenants)
     # An exact document restores a generation on purpose, and another host needs only the changes of this one.
     if not (document.exact or caller_of(request).host):
         view = host.files.with_undone(view, document.topology, is_yaml=hasattr(request.state, "file"))
@@ -104,9 +112,11 @@ def plan(
 
 @router.post("/{name}:plan-destroy", operation_id="plan_destroy")
 @access(Role.VIEWER)
-def plan_destroy(request: Request, name: str, host: HostDep) -> PlanView:
+def plan_destroy(request: Request, name: str, host: HostDep, tokens: TokensDep) -> PlanView:
     """Return the changes that destroying the topology would make on all its hosts."""
-    return planned(request, host.inventory.stored(name).hosts, own=partial(host.planner.plan_destroy, name))
+    stored = host.inventory.stored(name)
+    view = planned(request, stored.hosts, own=partial(host.planner.plan_destroy, name))
+    return view if caller_of(request).host else with_token_warnings(view, tokens, stored, kept_tenants=())
 
 
 @router.get("/{name}", response_model=TopologyDetail, operation_id="get_topology", **ETAG_RESPONSES)

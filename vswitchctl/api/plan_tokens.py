@@ -1,0 +1,29 @@
+"""Warn in a plan about the API tokens that end with their tenant."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.tokens import tenant_name
+from vswitchctl.pki.tokens import TokenService
+
+
+def with_token_warnings(
+    plan: PlanView, tokens: TokenService, stored: Stored | None, kept_tenants: Collection[str]
+) -> PlanView:
+    """Add a warning for each deleted tenant that has tokens. It names none, because viewers may plan."""
+    if stored is None:
+        return plan
+    deleted = stored.topology.tenants.keys() - set(kept_tenants)
+    if not deleted:
+        return plan
+    scopes = [tenant_name(token.tenant) for token in tokens.tokens() if token.tenant]
+    with_tokens = {scope.name for scope in scopes if scope.within(stored.topology.name)}
+    warnings = [
+        f"deleting tenant '{tenant}' revokes its API tokens, unless they also cover another topology. A "
+        "rollback does not bring them back, so you would have to create new ones"
+        for tenant in sorted(deleted & with_tokens)
+    ]
+    return plan.model_copy(update={"warnings": (*plan.warnings, *warnings)})
