@@ -126,6 +126,21 @@ def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterabl
     return [change for change in removals if change.kind is Kind.PORT and change.key.bridge in moving]
 
 
+def removals_before_bridging(removals: Iterable[Change], links: Iterable[Change]) -> list[Change]:
+    """Select the port removals that must run before the ports' devices join a Linux bridge.
+
+    A port of the kernel datapath has the master `ovs-system`, from which only Open vSwitch can release it
+    (do_set_master in net/core/rtnetlink.c).
+    """
+    joining = set[str]()
+    for change in links:
+        if change.kind is Kind.TAP and change.desired.master:
+            joining.add(change.name)
+        elif change.kind is Kind.VETH:
+            joining.update(end.name for end in (change.desired.a, change.desired.b) if end.master)
+    return [change for change in removals if change.kind is Kind.PORT and change.key.name in joining]
+
+
 def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     """Return the changes that remove ports which are still bound to a deleted device.
 

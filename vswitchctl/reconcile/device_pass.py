@@ -19,6 +19,7 @@ from vswitchctl.reconcile.device_diff import (
     WiringPlan,
     disconnects_host,
     recreates_port_device,
+    removals_before_bridging,
     removals_before_datapath_change,
 )
 from vswitchctl.reconcile.faulty_topologies import without_held_pairs
@@ -140,6 +141,10 @@ class DevicePass:
             "bridges", ovs.apply, [*removals_before_datapath_change(plan.ovs_down, bridges), *bridges]
         )
         taps, links = partition_changes(plan.netlink_up, self._is_unbridged_tap)
+        leaving = removals_before_bridging(plan.ovs_down, links)
+        if leaving:
+            self._apply("ports that move to Linux bridges", ovs.apply, leaving)
+            self._await_removals()
         with beside(self._new_bridge_flow_installer(plan) if links else None):
             self._apply("links and namespaces", netlink.apply, links)
         if recreates_port_device(links, self.ovs):

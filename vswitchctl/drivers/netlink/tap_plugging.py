@@ -165,6 +165,10 @@ def _desired_master_index(work: Work, change: Change, link: Link) -> int | None:
     Return 0 to detach the device from its master, or None to leave the master unchanged.
     """
     wanted = change.desired.master
+    if not wanted and is_kernel_port(work.host.contents[ROOT], link):
+        # The device is where it belongs. Linux would also refuse to detach it, because `ovs-system` has no
+        # ndo_del_slave (do_set_master in net/core/rtnetlink.c).
+        return None
     if not wanted:
         return 0 if link.master else None
     try:  # Query the kernel instead of the cache, because the bridge may have just been created.
