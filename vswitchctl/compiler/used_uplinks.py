@@ -121,6 +121,12 @@ def find_unsharing_conflict(port: KernelUplink, moved: Collection[str]) -> Uplin
 
 
 def _describe_member_conflict(device: str, use: DeviceUse) -> UplinkConflict:
+    if use.master_kind == "openvswitch":
+        # `ip link set nomaster` fails for this master (do_set_master in net/core/rtnetlink.c).
+        return UplinkConflict(
+            f"interface '{device}' is already a port of another Open vSwitch bridge",
+            f"use another interface, or remove this one from its bridge with: ovs-vsctl del-port {device}",
+        )
     problem = (
         f"interface '{device}' cannot become a bridge port, because it is a member of the {use.master_kind} "
         f"device '{use.master}'"

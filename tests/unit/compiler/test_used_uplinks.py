@@ -115,6 +115,11 @@ def refusal(
             "ip link set eth1 nomaster",
         ),
         (
+            DeviceUse(master="ovs-system", master_kind="openvswitch"),
+            "'eth1' is already a port of another Open vSwitch bridge",
+            "ovs-vsctl del-port eth1",
+        ),
+        (
             DeviceUse(above={"macvtap0": "macvtap"}),
             "to these devices: macvtap0 (macvtap)",
             "link their VMs or containers to the bridge",
