@@ -10,8 +10,9 @@ import time
 from pathlib import Path
 
 from tests.support.waiting import until
+from vswitchctl.time_scale import scaled
 
-PATIENCE = 90.0
+PATIENCE = scaled(90.0)
 """Seconds that a guest may take for anything on a busy machine: it is emulated."""
 
 

@@ -24,8 +24,9 @@ from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain, guest_files
 from vswitchctl.lab import libvirt
 from vswitchctl.lab.machine import Machine
+from vswitchctl.time_scale import scaled
 
-COMMAND_SECONDS = 120
+COMMAND_SECONDS = scaled(120)
 
 
 class Hypervisor:
@@ -141,7 +142,7 @@ class HypervisorStack(Stack):
         return self.host.machine.processes()["daemon"]
 
     def call(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return forked.run(arguments, self.env, ROOT, timeout=180, place=self.host.machine.pid)
+        return forked.run(arguments, self.env, ROOT, timeout=scaled(180), place=self.host.machine.pid)
 
     def apply_text(self, text: str, code: int = 0) -> str:
         file = self.host.directory / "topology.yaml"
