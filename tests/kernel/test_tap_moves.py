@@ -47,7 +47,7 @@ HOSTS_BRIDGE = {**LINUX_BRIDGE, "external": True, "device": "lan0"}
 @pytest.fixture(scope="module")
 def guest() -> Iterator[BinaryIO]:
     """The VM's end of a TAP device that is up and in no bridge, as libvirt leaves one of type `ethernet`."""
-    with open("/dev/net/tun", "r+b", buffering=0) as device:
+    with Path("/dev/net/tun").open("r+b", buffering=0) as device:
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", TAP.encode(), IFF_TAP | IFF_NO_PI))
         run("ip", "link", "set", TAP, "up")
         yield device

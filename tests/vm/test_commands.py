@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, OPEN_VSWITCH, start_network
 from tests.support.vms.nics import nics
@@ -15,6 +17,7 @@ tenants: {red: {}}
 networks: {web: {tenant: red, mtu: 1400, subnets: [10.1.0.0/24]}}
 nodes:
   br-a: {kind: bridge}
+  ns1: {kind: namespace, tenant: red, bridge: br-a, interfaces: {eth0: {network: web, ip: 10.1.0.9/24}}}
   a1:
     kind: vm
     domain: a1
@@ -70,8 +73,9 @@ def test_what_runs_is_imported_and_its_plan_has_no_changes(host: Hypervisor, sta
     host.virsh("net-destroy", "default")
 
 
+@pytest.mark.both_datapaths
 def test_a_nic_is_attached_and_detached_live(host: Hypervisor, stack: HypervisorStack) -> None:
-    host.define("a1", Nic(A, "10.1.0.1/24"))
+    host.define("a1", Nic(A))
     stack.apply_text(TOPOLOGY)
     assert nics(stack, "a1")[B]["reason"] == f"domain 'a1' has no NIC with MAC address {B}"
     said = stack.call("vm", "attach", "a1", B)
@@ -88,6 +92,9 @@ def test_a_nic_is_attached_and_detached_live(host: Hypervisor, stack: Hypervisor
     assert stack.port_bridge(nic["device"]) == "br-a"
     until(lambda: console.succeeds(f"grep -q {B} /sys/class/net/eth1/address"), "the guest sees it")
     assert console.succeeds("grep -q 1400 /sys/class/net/eth1/mtu"), "and what its network carries"
+    assert console.succeeds("ip link set eth1 up && ip address add 10.1.0.2/24 dev eth1")
+    assert host.download("http://10.1.0.2/") == "a1\n"
+    assert "the kernel refused" not in (stack.state_dir / "daemon.log").read_text()
     assert "has a NIC" in stack.call("vm", "attach", "a1", B).stderr
     text = stack.cli("vm", "list")
     assert f"a1      running  {B}  {nic['device']}" in text

@@ -61,6 +61,7 @@ def networks(host: Hypervisor) -> dict[str, list[str]]:
 
 
 @pytest.mark.default
+@pytest.mark.both_datapaths
 def test_a_guest_is_in_the_network_that_its_nic_names(host: Hypervisor, stack: HypervisorStack) -> None:
     """With an address, under the ACLs of its port group, and so it stays while daemons come and go."""
     stack.apply_text(TOPOLOGY)

@@ -28,6 +28,9 @@ from vswitchctl.time_scale import scaled
 
 COMMAND_SECONDS = scaled(120)
 
+CURL_TIMEOUT = 28
+"""CURLE_OPERATION_TIMEDOUT in libcurl-errors(3)."""
+
 
 class Hypervisor:
     """`.run(*argv)` runs a command on it; `.virsh(*argv)` is virsh; `.stack` its vswitchctl."""
@@ -72,6 +75,16 @@ class Hypervisor:
     def answers(self, address: str = "10.1.0.1") -> bool:
         """The same where an answer must come: an emulated guest may take long on a busy machine."""
         return self.pings(address, 30)
+
+    def download(self, url: str, *options: str) -> str:
+        """Return what the namespace `ns1` gets from a guest's web server."""
+        return self.run("ip", "netns", "exec", "ns1", "curl", "--silent", "--show-error", *options, url)
+
+    def is_dropped(self, address: str, port: int) -> bool:
+        """Return whether a TCP connection from the namespace `ns1` is neither accepted nor refused."""
+        options = ("--max-time", str(scaled(1)), "--write-out", "%{exitcode} %{num_connects}")
+        said = self.run("ip", "netns", "exec", "ns1", "curl", *options, f"{address}:{port}", check=False)
+        return said == f"{CURL_TIMEOUT} 0"
 
     # -- libvirtd ----------------------------------------------------------------------------------------
 
