@@ -16,11 +16,12 @@ HOMES = {"db": "hv1", "web": "hv2"}
 
 
 @pytest.fixture(scope="package")
-def hosts() -> Iterator[GuestLab]:
+def hosts(datapath: str) -> Iterator[GuestLab]:
     """`db` runs on hv1 and `web` on hv2: see `at_home`."""
     lab = GuestLab(TOPOLOGY)
     try:
         lab.up("--libvirt")
+        assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {datapath}
         lab.define("hv1", "db", "52:54:00:aa:00:01", "10.1.0.10/24")
         lab.define("hv2", "web", "52:54:00:aa:00:02", "10.1.0.20/24")
         lab.boot("hv1", "db")

@@ -83,6 +83,7 @@ def echo(talk: subprocess.Popen[str], line: str) -> None:
 
 
 @pytest.mark.default
+@pytest.mark.both_datapaths
 def test_it_keeps_its_address_its_name_and_its_connections(hosts: GuestLab) -> None:
     with joined(hosts, "joined", "52:54:00:aa:00:07") as address:
         until(lambda: resolves(hosts, "joined", address), "its name is known there")

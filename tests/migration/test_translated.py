@@ -63,6 +63,7 @@ def outside(site: Site, address: str) -> Iterator[None]:
             running.terminate()
 
 
+@pytest.mark.both_datapaths
 def test_they_go_on_from_both_sides(hosts: GuestLab, tmp_path: Path) -> None:
     """By a floating address, which the guest's host translates; then by one that a single host does."""
     site = Site(hosts)
