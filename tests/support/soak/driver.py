@@ -50,7 +50,7 @@ REPLY_PATIENCE, REPLY_PATIENCE_DURING_FAULT = scaled(5.0), 0.7
 def run_soak(directory: Path, journal: Journal, steps: int, kinds: Selection, datapath: str) -> None:
     """Run at least `steps` steps, and go on until each selected kind has occurred."""
     lab = Lab(directory / f"{MAIN}.yaml")
-    # User Mode Linux can start neither a VM nor a libvirt network, whose firewall rules need REJECT.
+    # A libvirtd on each host and their VMs would be too slow on the one CPU of User Mode Linux.
     has_libvirt = datapath != "system"
     lab.file.write_text(render(first_document(MAIN, has_libvirt))[0])
     with lab.running(*["--libvirt"] * has_libvirt), closing(Site(lab, journal, has_libvirt)) as site:

@@ -12,7 +12,7 @@ SHORT_KERNEL_RUN_KINDS = (
 """User Mode Linux is slow, so its short run has only the faults and scenarios that concern the datapath."""
 
 KINDS_WITH_VMS = "change_vm", "take_over_vm", "restore_backup", "kill_libvirt"
-"""These kinds of steps need libvirt, which cannot start a VM in User Mode Linux."""
+"""These kinds of steps need VMs, which would make a run in User Mode Linux too long."""
 
 
 def pytest_addoption(parser):
