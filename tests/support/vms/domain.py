@@ -51,14 +51,18 @@ class Nic:
         )
 
 
-def domain(name: str, nics: Sequence[Nic], console: str, more: str = "") -> str:
-    """Its XML. console: where QEMU serves the first serial port. more: further devices."""
+def domain(name: str, nics: Sequence[Nic], console: str, more: str = "", domain_type: str = "qemu") -> str:
+    """Its XML. console: where QEMU serves the first serial port. more: further devices.
+
+    The domain type `qemu` emulates the processor. With `kvm`, libvirt also uses vhost-net for the NICs.
+    """
     words = [f"net={nic.mac},{nic.net}" for nic in nics if nic.net]
     # The kernel's command line takes no spaces in a word.
     plain = "".join(c for c in name if c.isascii() and c.isalnum())
     # Without no_timer_check, the kernel panics if a busy machine delays its first timer interrupts.
     return (
-        f"<domain type='qemu'><name>{escape(name)}</name><memory unit='MiB'>96</memory><vcpu>1</vcpu>"
+        f"<domain type='{domain_type}'><name>{escape(name)}</name>"
+        "<memory unit='MiB'>96</memory><vcpu>1</vcpu>"
         f"<os><type arch='x86_64' machine='pc'>hvm</type><kernel>{guest_files()}/vmlinuz</kernel>"
         f"<initrd>{guest_files()}/initramfs.gz</initrd>"
         f"<cmdline>{' '.join(('console=ttyS0 quiet no_timer_check', f'name={plain}', *words))}</cmdline></os>"

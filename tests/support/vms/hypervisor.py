@@ -98,10 +98,10 @@ class Hypervisor:
     def virsh(self, *argv: str, check: bool = True) -> str:
         return self.run("virsh", "-q", "-c", self.uri, *argv, check=check)
 
-    def define(self, name: str, *nics: Nic, more: str = "") -> None:
+    def define(self, name: str, *nics: Nic, more: str = "", domain_type: str = "qemu") -> None:
         """Define a domain; `boot` starts it."""
         file = self.directory / f"{len(self._domains)}.xml"
-        file.write_text(domain(name, nics, str(self.console_path(name)), more))
+        file.write_text(domain(name, nics, str(self.console_path(name)), more, domain_type))
         self.virsh("define", str(file))
         self._domains.append(name)
 
@@ -128,8 +128,9 @@ class Hypervisor:
         return {link["ifname"]: link for link in json.loads(self.run("ip", "-j", "-d", "link", "show"))}
 
     def master(self, device: str) -> str:
-        """The Linux bridge that a device is a port of."""
-        return str(self.links()[device].get("master", ""))
+        """The Linux bridge that a device is a port of. `ovs-system`, the kernel datapath, is not one."""
+        master = str(self.links()[device].get("master", ""))
+        return "" if master == "ovs-system" else master
 
     def close(self) -> None:
         """End every process inside; the namespaces, with every device, go with the last."""
