@@ -29,8 +29,10 @@ def on_virbr0(host):
     return "virbr0", Nic(A, f"{GUEST}/24", "network", "default", offload=True)
 
 
-@pytest.mark.parametrize("prepare", [pytest.param(on_br0, marks=pytest.mark.default), on_virbr0])
-def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare):
+@pytest.mark.parametrize(
+    "prepare", [pytest.param(on_br0, marks=[pytest.mark.default, pytest.mark.both_datapaths]), on_virbr0]
+)
+def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare, datapath):
     bridge, nic = prepare(host)
     host.define("a1", nic)
     host.boot("a1").close()
@@ -51,9 +53,13 @@ def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare):
         host.kill_libvirtd()
         host.start_libvirtd()
         until(lambda: host.master(host.tap("a1", A)) == bridge, "libvirtd has put the TAP device back")
-        assert_echoes(connection, "the detour still works")
+        if datapath == "netdev":
+            assert_echoes(connection, "the detour still works")
+        else:
+            assert not host.succeeds("ping", "-c1", "-W2", GUEST), "libvirtd has deleted the port"
         stack.cli("up")
         until(lambda: host.master(host.tap("a1", A)) == "", "the daemon has taken the TAP device out")
+        assert_echoes(connection, "plugged again")
 
         stack.apply_text(with_acl(imported))
         with pytest.raises(TimeoutError):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+import pytest
+
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, TOPOLOGY, A, start_network
 from tests.support.vms.nics import nics
@@ -20,8 +22,9 @@ def port(host: Hypervisor, device: str) -> Any:
     return host.links()[device]["linkinfo"].get("info_slave_data", {})
 
 
+@pytest.mark.both_datapaths
 def test_it_meets_nothing_there_while_libvirtd_starts_without_the_daemon(
-    host: Hypervisor, stack: HypervisorStack
+    host: Hypervisor, stack: HypervisorStack, datapath: str
 ) -> None:
     """libvirtd puts each TAP back into the bridge of its XML; machines of other tenants may be there."""
     host.run("ip", "link", "add", "lan0", "type", "bridge")
@@ -59,7 +62,11 @@ def test_it_meets_nothing_there_while_libvirtd_starts_without_the_daemon(
     host.start_libvirtd()
     until(lambda: host.master(tap) == "lan0", "libvirtd has put it back")
     assert not host.succeeds(*reached)
-    assert host.answers()
+    if datapath == "netdev":
+        assert host.answers()
+    else:
+        # libvirt deletes a port of the kernel datapath (virNetDevTapReattachBridge in virnetdevtap.c).
+        assert stack.port_bridge(tap) == ""
     stack.cli("up")
     until(lambda: host.master(tap) == "", "it is taken out again")
     assert host.answers()
