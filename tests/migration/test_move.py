@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.records import recorded
 from tests.support.waiting import until
@@ -12,6 +14,7 @@ def steps(migration: MigrationView) -> set[Step]:
     return {one.step for one in migration.steps}
 
 
+@pytest.mark.both_datapaths
 def test_it_goes_and_comes_back_and_every_host_tells_of_it(hosts: GuestLab) -> None:
     until(lambda: hosts.pinged("db"), "the guest answers")
     hosts.migrate("db", "hv1", "hv2")
