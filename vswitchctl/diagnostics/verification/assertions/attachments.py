@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from functools import cache
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
     EVERY_ADDRESS,
@@ -49,11 +49,18 @@ class Attachment(NamedTuple):
     routes: Routes
 
 
-def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachment:
-    """Look a station up in the result of `list_attachments`."""
+DETACHED: Final = Attachment(NOTHING, Routes(NOTHING, NOTHING, frozenset()))
+
+
+def find_attachment(station: Station, known: Mapping[str, Attachment]) -> Attachment | None:
+    """Look a station up in the result of `list_attachments`. A NIC that may bypass the switch has none."""
     if station.port.is_uplink:
         return known[station.node]
-    return known[station.port.network if station.is_stand_in else station.name]
+    return known.get(station.port.network if station.is_stand_in else station.name)
+
+
+def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachment:
+    return find_attachment(station, known) or DETACHED
 
 
 @derived(*GRAPH)

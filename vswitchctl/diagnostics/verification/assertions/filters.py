@@ -24,6 +24,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
 )
 from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.document.acl import Peer, Rule
+from vswitchctl.model.state.dns_rules import covering_patterns
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.vm_references import peer_members
@@ -197,6 +198,8 @@ class Policy:
     def __init__(self, topology: Topology, stations: Sequence[Station], work: Work) -> None:
         self._topology, self._work = topology, work
         self._peer_bits: dict[Peer, int] = {}
+        self._peers_in_order: list[Peer] = []
+        self._pattern_bits = defaultdict[str, int](int)
         joining = {name: (pool, set[int]()) for name, pool in joining_addresses(topology).items()}
         self._peers = PeerAddresses({}, {}, joining)
         self._label_bits = defaultdict[Label, int](int)
@@ -222,8 +225,9 @@ class Policy:
             elif station.is_stand_in:
                 joining[station.port.network][1].add(self.identity(station))
         # A lookup may or may not open an outside address, so it counts for `never` but not for `always`.
-        if name_bits := sum(bit for peer, bit in self._peer_bits.items() if peer.dns):
-            joining[DNS_NAMES] = EVERY_ADDRESS - subnets(closed_subnets(topology)), {name_bits}
+        self.dns_bits = sum(bit for peer, bit in self._peer_bits.items() if peer.dns)
+        if self.dns_bits:
+            joining[DNS_NAMES] = EVERY_ADDRESS - subnets(closed_subnets(topology)), {self.dns_bits}
         claims = [(pool, reduce(or_, identities, 0)) for pool, identities in joining.values()]
         claims += ((EVERY_ADDRESS, reduce(or_, identities)) for identities in self._macs.values())
         for bit, fixed in self._peers.fixed.items():
@@ -232,8 +236,28 @@ class Policy:
 
     def identity(self, station: Station) -> int:
         """Return the bits of the peers that name a station, unless its declared addresses tell as much."""
-        bits = reduce(or_, (self._label_bits.get(label, 0) for label in station.labels), 0)
+        bits = 0
+        for label in station.labels:
+            bits |= self._label_bits.get(label, 0)
         return bits if station.is_stand_in or not station.port.has_address else bits & self._denied
+
+    def is_declared(self, label: Label) -> bool:
+        """Check whether an existing interface has a label."""
+        return label in self._declared
+
+    def name_bits(self, name: str) -> int:
+        """Return the bits of the peers that match the addresses of a DNS name."""
+        return reduce(or_, (self._pattern_bits.get(pattern, 0) for pattern in covering_patterns(name)))
+
+    def peers_of(self, bits: int) -> frozenset[tuple[Peer, Ranges]]:
+        """Return the peers of some bits with their addresses, which two topologies can compare."""
+        peers = []
+        while bits:
+            peer = self._peers_in_order[((bits & -bits).bit_length() - 1) // 2]
+            bit = self._peer_bits[peer]
+            peers.append((peer, self._peers.fixed[bit]))
+            bits &= ~(bit | bit << 1)
+        return frozenset(peers)
 
     def link_local_bits(self, network: str) -> int:
         return self._network_bits.get(network, 0)
@@ -268,6 +292,9 @@ class Policy:
             return 0
         if peer not in self._peer_bits:
             bit = self._peer_bits[peer] = 1 << 2 * len(self._peer_bits)
+            self._peers_in_order.append(peer)
+            for pattern in peer.dns or ():
+                self._pattern_bits[pattern] |= bit
             labels = [interface_label(text) for text in peer_members(self._topology, peer)]
             labels += [("portgroup", peer.portgroup)] if peer.portgroup else []
             for label in labels:

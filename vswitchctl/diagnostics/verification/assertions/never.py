@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import cache
-from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
     EVERY_ADDRESS,
@@ -12,7 +11,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     VERSIONS,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
+from vswitchctl.diagnostics.verification.assertions.filters import Remote
 from vswitchctl.diagnostics.verification.assertions.outcome import (
     HOLDS,
     NO_PAIR,
@@ -27,6 +26,7 @@ from vswitchctl.diagnostics.verification.assertions.outcome import (
 )
 from vswitchctl.diagnostics.verification.assertions.outside import EXAMPLES, OUTSIDE
 from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
+from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.diagnostics.verification.assertions.stations import Station
@@ -37,14 +37,6 @@ from vswitchctl.model.entity_id import parent_name
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"
 )
-
-
-class _Opening(NamedTuple):
-    """The services that a filter lets through for some addresses of the other side."""
-
-    addresses: Ranges
-    bits: int
-    services: Ranges
 
 
 def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
@@ -139,46 +131,18 @@ def _selected_parts(way: Way, sender: Party, receiver: Party, wanted: Ranges) ->
 
 def _passing(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[Outcome]:
     """Yield an outcome if both filters let a packet of the way through."""
-    on_link = not way.entity
-    sources = (
-        [Remote(way.seen)]
-        if way.seen
-        else site.as_remote(sender, way.sources, is_sender=True, on_link=on_link)
-    )
-    inbound = _openings(site, receiver.filter, sources, way.after_nat(way.services))
-    if not inbound:
-        return
-    destinations = (
-        [Remote(way.destinations)]
-        if way.targets
-        else site.as_remote(receiver, way.destinations, is_sender=False, on_link=on_link)
-    )
-    for out in _openings(site, sender.filter, destinations, way.services):
-        site.work.spend(len(inbound))
-        for into in inbound:
-            if services := out.services & way.before_nat(into.services):
-                sent = way.sources if way.seen else into.addresses
-                pair = find_pair(_users(sender, sent), _users(receiver, way.targets or out.addresses))
-                if pair is not None:
-                    found = way._replace(sources=sent, destinations=out.addresses, services=services)
-                    example = _example(site, pair, found._replace(seen=way.seen and into.addresses))
-                    service = Ranges.one(choose_service(services))
-                    rules = (
-                        receiver.filter.deciding_entry(into.bits, way.after_nat(service)),
-                        sender.filter.deciding_entry(out.bits, service),
-                    )
-                    yield _broken(example, way, [rule_cause(rule) for rule in rules if rule])
-
-
-def _openings(site: Site, rules: Filter, remotes: Sequence[Remote], wanted: Ranges) -> list[_Opening]:
-    openings = []
-    for remote in remotes:
-        for addresses, variants in rules.split(remote):
-            site.work.spend(len(variants))
-            for bits in variants:
-                if services := rules.verdicts(bits).allowed & wanted:
-                    openings.append(_Opening(addresses, bits, services))
-    return openings
+    for out, into, services in passages(site, sender, receiver, way):
+        sent = way.sources if way.seen else into.addresses
+        pair = find_pair(_users(sender, sent), _users(receiver, way.targets or out.addresses))
+        if pair is not None:
+            found = way._replace(sources=sent, destinations=out.addresses, services=services)
+            example = _example(site, pair, found._replace(seen=way.seen and into.addresses))
+            service = Ranges.one(choose_service(services))
+            rules = (
+                receiver.filter.deciding_entry(into.bits, way.after_nat(service)),
+                sender.filter.deciding_entry(out.bits, service),
+            )
+            yield _broken(example, way, [rule_cause(rule) for rule in rules if rule])
 
 
 def _users(party: Party, addresses: Ranges) -> Iterator[Station]:

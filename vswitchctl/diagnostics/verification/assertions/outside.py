@@ -6,7 +6,7 @@ endpoints that are the next hop of a router. The VMs of other topologies are out
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -79,11 +79,13 @@ def exit_only_addresses(topology: Topology) -> Ranges:
     return subnets(prefix for found in find_exits(topology) for prefix in found.private)
 
 
-def with_outside(topology: Topology, stations: Iterable[Station]) -> list[Station]:
-    """Label the stations that lead outside, and add a station for the uplinks of each network."""
+@derived(*GRAPH)
+def list_stations(topology: Topology, stand_ins: tuple[Station, ...]) -> tuple[Station, ...]:
+    """Return all stations. Those that lead outside are labelled, and the uplinks of each network are one."""
     hops = _next_hops(topology)
+    stations = (*declared_stations(topology), *stand_ins)
     marked = [_marked(topology, station, hops.get(station.port.network, NOTHING)) for station in stations]
-    return [*marked, *_uplink_stations(topology, hops)]
+    return (*marked, *_uplink_stations(topology, hops))
 
 
 def _next_hops(topology: Topology) -> dict[str, Ranges]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, LINK_LOCAL, subnets
 from vswitchctl.diagnostics.verification.assertions.filters import Filter, Policy, Remote
-from vswitchctl.diagnostics.verification.assertions.outside import OUTSIDE, with_outside
+from vswitchctl.diagnostics.verification.assertions.outside import OUTSIDE, list_stations
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.stations import (
     Label,
     Station,
-    declared_stations,
     interface_label,
+    mentioned_vms,
     stand_ins,
 )
 from vswitchctl.diagnostics.verification.assertions.ways import Terminal, Ways
@@ -44,20 +45,25 @@ class Party(NamedTuple):
 
 
 class Site:
-    """The stations, filters and ways of one topology."""
+    """The stations, filters and ways of one topology. `other_vms` names VMs that need a stand-in too."""
 
-    def __init__(self, topology: Topology, work: Work) -> None:
+    def __init__(self, topology: Topology, work: Work, other_vms: frozenset[str] = frozenset()) -> None:
         self.topology, self.work = topology, work
-        self.stations = with_outside(topology, (*declared_stations(topology), *stand_ins(topology, work)))
+        future = stand_ins(topology, mentioned_vms(topology) | other_vms, work)
+        self.stations = list_stations(topology, future)
         self.uplinks = [station for station in self.stations if station.port.is_uplink]
         self.policy = Policy(topology, self.stations, work)
         self.ways = Ways(topology, [station.port for station in self.uplinks], work)
-        self._by_label = defaultdict[Label, list[Station]](list)
-        for station in self.stations:
-            for label in station.labels | station.trunk_labels:
-                self._by_label[label].append(station)
         self._kinds: dict[str, dict[Station, int]] = {"in": {}, "out": {}}
         self._kind_numbers: dict[Hashable, int] = {}
+
+    @cached_property
+    def _by_label(self) -> Mapping[Label, list[Station]]:
+        by_label = defaultdict[Label, list[Station]](list)
+        for station in self.stations:
+            for label in station.labels | station.trunk_labels:
+                by_label[label].append(station)
+        return by_label
 
     def resolve(self, selector: Selector) -> Selection:
         if selector.group is not None:
@@ -88,11 +94,15 @@ class Site:
             by_kind[self._kind(station, direction), distinguish(station)].append(station)
         for members in by_kind.values():
             self.work.spend(1 + len(members) // 8)
-            first = members[0]
-            addresses = Ranges.union({member.addresses for member in members})
-            terminal = Terminal(first.port, addresses, first.labels & self.ways.nat_targets)
-            rules = self.policy.filter(first.acls, direction)
-            yield Party(members, terminal, self.policy.identity(first), rules, limit)
+            yield self.party_of(members, direction, limit)
+
+    def party_of(self, members: Sequence[Station], direction: str, limit: Ranges) -> Party:
+        """Return the party of stations that are of one kind."""
+        first = members[0]
+        addresses = Ranges.union({member.addresses for member in members})
+        terminal = Terminal(first.port, addresses, first.labels & self.ways.nat_targets)
+        rules = self.policy.filter(first.acls, direction)
+        return Party(members, terminal, self.policy.identity(first), rules, limit)
 
     def _kind(self, station: Station, direction: str) -> int:
         kinds = self._kinds[direction]

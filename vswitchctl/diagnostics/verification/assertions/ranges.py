@@ -41,6 +41,10 @@ class Ranges:
     def pairs(self) -> Iterator[tuple[int, int]]:
         return zip(self.edges[::2], self.edges[1::2], strict=True)
 
+    @property
+    def size(self) -> int:
+        return sum(self.edges[1::2]) - sum(self.edges[::2])
+
     def choose(self, *preferred: Ranges) -> int:
         """Return the lowest member that is in the earliest possible of the preferred sets."""
         return next(filter(None, (self & some for some in preferred)), self).edges[0]
@@ -51,8 +55,10 @@ class Ranges:
             few, many = many, few
         if not few or few[-1] <= many[0] or many[-1] <= few[0]:
             return NOTHING
+        if few == many:
+            return self
         edges: list[int] = []
-        for index in range(0, len(few), 2):
+        for index in range(bisect_right(few, many[0]) & ~1, bisect_left(few, many[-1]), 2):
             start, stop = few[index], few[index + 1]
             first, last = bisect_right(many, start), bisect_left(many, stop)
             if first & 1:
@@ -66,7 +72,9 @@ class Ranges:
         return Ranges.union((self, other)) if self.edges and other.edges else self or other
 
     def __sub__(self, other: Ranges) -> Ranges:
-        return self & Ranges((-1, *other.edges, _BEYOND)) if other.edges else self
+        if not self.edges or not other.edges:
+            return self
+        return NOTHING if self.edges == other.edges else self & Ranges((-1, *other.edges, _BEYOND))
 
     def __contains__(self, number: int) -> bool:
         return bool(bisect_right(self.edges, number) & 1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
@@ -102,6 +103,12 @@ def router_models(topology: Topology) -> tuple[RouterModel, ...]:
         entrances = (*_nat_entrances(topology, router, model), *_ipv6_entrances(topology, router, model))
         models.append(model._replace(entrances=entrances))
     return tuple(models)
+
+
+def nat_targets(topology: Topology) -> frozenset[Label]:
+    """Return the labels of the VMs that floating IPs and port forwards name as NETWORK/DOMAIN."""
+    entrances = chain.from_iterable(router.entrances for router in router_models(topology))
+    return frozenset(entrance.vm for entrance in entrances if entrance.vm)
 
 
 def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:

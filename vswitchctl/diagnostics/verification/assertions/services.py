@@ -92,13 +92,25 @@ _NEIGHBOUR_DISCOVERY: Final = services("icmpv6", ND_TYPES)
 EXEMPT_ON_LINK: Final = _DHCP | services(2, version=4) | services("icmpv6", MLD_TYPES)
 """DHCP, IGMP and MLD pass ACLs on the local link, but need a rule like other packets if they are routed."""
 
+_EXPERIMENTAL_PROTOCOL: Final = 253  # RFC 3692
+_EXTENSION_HEADERS: Final = (0, 43, 44, 51, 60)
 _IMPOSSIBLE: Final = Ranges.union(
     (
         *(services(name, [f"256-{PORT_MAX}"]) for name in ("icmp", "icmpv6")),
-        *(services(extension_header, version=6) for extension_header in (0, 43, 44, 51, 60)),
+        *(services(extension_header, version=6) for extension_header in _EXTENSION_HEADERS),
     )
 )
 _PORT_ZERO: Final = Ranges.union(services(name, [0]) for name in PROTOCOLS_WITH_PORTS)
+
+FILTERED: Final = EVERY_SERVICE - _IMPOSSIBLE - _NEIGHBOUR_DISCOVERY
+"""The services that exist, and that ACLs can decide."""
+
+_STANDING_FOR: Final = (
+    (PINGS, services(ICMP) | services(ICMPV6)),
+    (services("udp", [67]), _DHCP),
+    (services(_EXPERIMENTAL_PROTOCOL), Ranges.union(map(services, _EXTENSION_HEADERS))),
+)
+"""Ordinary services, each with similar ones that have no counterpart in the other IP version."""
 
 _USUAL: Final = (
     *(services("tcp", ports) for ports in ([80], [443], [22], [f"1-{PORT_MAX}"])),
@@ -123,6 +135,19 @@ def reply_services(some: Ranges) -> Ranges:
     return whole_protocols(some) & _REPLIES
 
 
+def in_both_versions(some: Ranges) -> Ranges:
+    """Add the same protocols and ports of the other IP version."""
+    twins = [some, *(similar for ordinary, similar in _STANDING_FOR if some & ordinary)]
+    for version, step in ((4, _IPV6), (6, -_IPV6)):
+        twins.append(Ranges(tuple(edge + step for edge in (some & OF_VERSION[version]).edges)))
+    return Ranges.union(twins)
+
+
+def reassembled(some: Ranges) -> Ranges:
+    """Return the fragmented ones among the services as the services of whole packets."""
+    return Ranges(tuple(edge - _FRAGMENTED for edge in (some - WHOLE).edges))
+
+
 def choose_service(some: Ranges) -> int:
     """Return the service that is easiest to try out."""
     return ((some & WHOLE) or some).choose(*_USUAL)
@@ -130,7 +155,7 @@ def choose_service(some: Ranges) -> int:
 
 def asserted_services(kind: AssertionKind, assertion: Assertion) -> Ranges:
     """Return the services that an assertion is about."""
-    named = services(assertion.protocol, assertion.ports) - _IMPOSSIBLE - _NEIGHBOUR_DISCOVERY
+    named = services(assertion.protocol, assertion.ports) & FILTERED
     named -= Ranges.union(services(one.protocol, one.ports) for one in assertion.exceptions)
     if kind == "never":
         return named

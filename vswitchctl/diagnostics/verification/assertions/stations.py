@@ -26,7 +26,12 @@ from vswitchctl.model.topology import Interface, LinuxBridge, Namespace, PortGro
 from vswitchctl.topology.addresses.pools import blocked_addresses
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.nat import outer_ranges
-from vswitchctl.topology.queries.vm_references import VmName, named_endpoints, parse_reference
+from vswitchctl.topology.queries.vm_references import (
+    JoinedInterface,
+    VmName,
+    named_endpoints,
+    parse_reference,
+)
 
 Label = tuple[str, str]
 """A name by which rules and assertions refer to a station, such as ('portgroup', 'web/default')."""
@@ -143,10 +148,17 @@ def declared_stations(topology: Topology) -> tuple[Station, ...]:
 
 
 def _declared_labels(topology: Topology, name: str, node: Namespace | Vm, nic: str) -> frozenset[Label]:
-    end, network = f"{name}:{nic}", node.interfaces[nic].network
-    macs = ("", topology.endpoint_mac(end)) if isinstance(node, Vm) else ()
-    as_vm = (_vm_label(VmName(network, getattr(node, "domain", ""), mac)) for mac in macs)
-    return network_labels(topology, network).union(as_vm, [("interface", end)])
+    end = f"{name}:{nic}"
+    interface = node.interfaces[nic]
+    labels = [("interface", end)]
+    domain = node.domain if isinstance(node, Vm) else ""
+    if isinstance(interface, JoinedInterface):
+        labels.append(("portgroup", f"{interface.network}/{interface.portgroup}"))
+        domain = interface.held_name
+    if domain:
+        macs = ("", topology.endpoint_mac(end))
+        labels += (_vm_label(VmName(interface.network, domain, mac)) for mac in macs)
+    return network_labels(topology, interface.network).union(labels)
 
 
 @derived(*GRAPH)
@@ -176,12 +188,16 @@ def joining_addresses(topology: Topology) -> Mapping[str, Ranges]:
     return addresses
 
 
-def stand_ins(topology: Topology, work: Work) -> tuple[Station, ...]:
-    """Return a station for an unnamed VM in each port group, and for each VM name in each port group."""
+def mentioned_vms(topology: Topology) -> frozenset[str]:
+    """Return the references to VMs in rules, groups, NAT and assertions."""
     texts = [text for _, text in named_endpoints(topology)]
     for _, _, assertion in list_assertions(topology.expect):
         texts += (side.interface or "" for side in (assertion.senders, assertion.receivers))
-    references = frozenset(text for text in texts if "/" in text)
+    return frozenset(text for text in texts if "/" in text)
+
+
+def stand_ins(topology: Topology, references: frozenset[str], work: Work) -> tuple[Station, ...]:
+    """Return a station for an unnamed VM in each port group, and for each VM name in each port group."""
     names = Counter(text.partition("/")[0] for text in references)
     for name in joining_addresses(topology):
         groups = topology.networks[name].portgroups.values()

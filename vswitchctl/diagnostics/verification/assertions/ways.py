@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
@@ -22,6 +22,7 @@ from vswitchctl.diagnostics.verification.assertions.routers import (
     Hop,
     RouterModel,
     exit_host_addresses,
+    nat_targets,
     router_models,
 )
 from vswitchctl.diagnostics.verification.assertions.services import (
@@ -33,6 +34,7 @@ from vswitchctl.diagnostics.verification.assertions.services import (
 )
 from vswitchctl.diagnostics.verification.assertions.stations import Label, Port, joining_addresses
 from vswitchctl.diagnostics.verification.assertions.work import Work
+from vswitchctl.model.derived import derived
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Topology
@@ -55,6 +57,7 @@ class Way(NamedTuple):
     - `entity` is the router, floating IP or port forward. It is empty if the packets stay on the link.
     - `returns` has the source addresses, as the receiver sees them, to which its router sends replies back.
     - `networks` has the networks whose links must connect the two sides.
+    - `outer_networks` has the networks by which a relayed way leaves the topology and enters it again.
     - `is_certain` is false if the way may or may not exist, for example because it leads through the outside.
     """
 
@@ -68,9 +71,13 @@ class Way(NamedTuple):
     port: int = 0
     returns: Ranges | None = None
     networks: tuple[str, ...] = ()
+    outer_networks: tuple[str, ...] = ()
     is_certain: bool = True
-    is_relayed: bool = False
     is_on_host: bool = False
+
+    @property
+    def is_relayed(self) -> bool:
+        return bool(self.outer_networks)
 
     def before_nat(self, received: Ranges) -> Ranges:
         """Return the services that a sender must use so that one of `received` arrives."""
@@ -107,6 +114,21 @@ class _Leg(NamedTuple):
     router: RouterModel | None = None
 
 
+class _NetworkAddresses(NamedTuple):
+    routed: Ranges
+    multicast: Ranges
+
+
+@derived("networks")
+def _network_addresses(topology: Topology) -> Mapping[str, _NetworkAddresses]:
+    found = {}
+    for name, network in topology.networks.items():
+        ipv4 = [subnets([text]).edges for text in network.subnets if ":" not in text]
+        broadcasts = Ranges.of((stop - 1, stop) for start, stop in ipv4 if stop - start > 2)
+        found[name] = _NetworkAddresses(subnets(routed_subnets(network)), MULTICAST | broadcasts)
+    return found
+
+
 class Ways:
     """Finds the ways of a topology. `uplinks` has the ports of the stations behind uplinks."""
 
@@ -115,9 +137,10 @@ class Ways:
         self._routers = router_models(topology)
         self._router_of = {network: router for router in self._routers for network in router.networks}
         self._exits = {router.outside: router.exit for router in self._routers if router.exit}
-        self.nat_targets = frozenset(
-            entrance.vm for router in self._routers for entrance in router.entrances if entrance.vm
-        )
+        self._nat_addresses: dict[str, Ranges] = {}
+        for router in self._routers:
+            self._nat_addresses[router.outside] = self.nat_addresses(router.outside) | router.nat_addresses
+        self.nat_targets = nat_targets(topology)
         # Other routers take part in a LAN, unless it only extends a network that the topology routes.
         self._routed_lans = {
             port.network: port for port in uplinks if port.hops or port.network not in self._router_of
@@ -129,20 +152,25 @@ class Ways:
         self._entrances: dict[Terminal, list[Way]] = {}
         self._inbound: dict[Terminal, list[tuple[str, Way]]] = {}
 
+    def routed_addresses(self, network: str) -> Ranges:
+        """Return the subnets of a network that have a gateway."""
+        return _network_addresses(self._topology)[network].routed
+
     def nat_addresses(self, network: str) -> Ranges:
         """Return the addresses that routers have for NAT in an outside network."""
-        return Ranges.union(router.nat_addresses for router in self._routers if router.outside == network)
+        return self._nat_addresses.get(network, NOTHING)
 
     def outer_addresses(self, network: str) -> Ranges:
         """Return the outside addresses of the router of an inside network."""
         return self._router_of[network].nat_addresses if network in self._router_of else NOTHING
 
+    def has_exit_host(self, network: str) -> bool:
+        """Check whether the router of an inside network reaches the outside through a host."""
+        return network in self._router_of and self._router_of[network].exit is not None
+
     def multicast_addresses(self, network: str) -> Ranges:
         """Return the destinations that reach every station of a network, including its broadcasts."""
-        own = (subnets([text]) for text in self._topology.networks[network].subnets if ":" not in text)
-        return MULTICAST | Ranges.union(
-            Ranges.one(subnet.edges[1] - 1) for subnet in own if subnet.edges[1] - subnet.edges[0] > 2
-        )
+        return _network_addresses(self._topology)[network].multicast
 
     def may_connect(self, source: str, to: str) -> bool:
         """Check cheaply whether any way can lead from one network to another."""
@@ -158,22 +186,22 @@ class Ways:
 
     def possible_sources(self, sender: Terminal) -> Ranges:
         """Return at least all source addresses with which the packets of a sender can arrive."""
-        sources = [sender.addresses, sender.port.forged, OWN_LINK_LOCAL]
-        for network, legs in self._legs_of(sender).items():
-            sources += (leg.way.seen for leg in legs if leg.way.seen)
-            if found := self._exits.get(network):
-                sources.append(EVERY_ADDRESS if len(self._routed_lans) > 1 else exit_host_addresses(found))
-        return Ranges.union(sources)
+        network = sender.port.network
+        sources = [sender.port.forged, OWN_LINK_LOCAL, self.outer_addresses(network)]
+        router = self._router_of.get(network)
+        if found := self._exits.get(router.outside if router else network):
+            sources.append(EVERY_ADDRESS if len(self._routed_lans) > 1 else exit_host_addresses(found))
+        return Ranges.union((sender.addresses, *sources))
 
     def between(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
         """Yield all ways, beginning with the most ordinary ones."""
-        yield from self._inside(sender, receiver)
+        yield from self.inside(sender, receiver)
         if self._inbound_ways(receiver):
             for network, legs in self._legs_of(sender).items():
                 for leg in legs if network in self._routed_lans else ():
                     yield from self._relayed(leg, self._routed_lans[network], receiver)
 
-    def _inside(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
+    def inside(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
         """Yield the ways that use only the switches and routers of the topology."""
         if sender.port.network == receiver.port.network:
             yield from self._on_link(sender, receiver)
@@ -206,11 +234,11 @@ class Ways:
         if sender not in self._legs:
             network, legs = sender.port.network, list[_Leg]()
             router = self._router_of.get(network)
-            routed = {subnet.version for subnet in routed_subnets(self._topology.networks[network])}
+            routed = self.routed_addresses(network)
             for version, addresses in VERSIONS.items():
                 if sources := (sender.addresses | sender.port.forged) & addresses & ROUTABLE:
                     way = Way(sources, addresses & ROUTABLE, OF_VERSION[version], networks=(network,))
-                    legs += self._routed(sender, way, router) if router and version in routed else ()
+                    legs += self._routed(sender, way, router) if router and routed & addresses else ()
                     legs.append(_Leg(way, Hop(network, None)))
             self._work.spend(len(legs))
             self._legs[sender] = {}
@@ -297,8 +325,19 @@ class Ways:
             outer = self._through_exit_hosts(sent, lan, network, is_on_host=inner.is_on_host)
             # The file lacks the address of the exit host, so any destination may be that address.
             destinations = sent.destinations if inner.is_on_host else inner.destinations
+            is_certain = self._has_one_exit_host(lan.network, network) and not inner.is_on_host
             for way in _joined(outer, inner._replace(destinations=destinations)):
-                yield way._replace(entity=way.entity or sent.entity, is_certain=False, is_relayed=True)
+                yield way._replace(
+                    entity=way.entity or sent.entity,
+                    outer_networks=(lan.network, network),
+                    is_certain=is_certain and way.is_certain,
+                )
+
+    def _has_one_exit_host(self, left: str, entered: str) -> bool:
+        """Check whether two transit networks end on the same host, which always forwards between them."""
+        if left == entered or left not in self._exits or entered not in self._exits:
+            return False
+        return self._exits[left].host == self._exits[entered].host
 
     def _inbound_ways(self, receiver: Terminal) -> list[tuple[str, Way]]:
         if receiver not in self._inbound:
@@ -306,7 +345,7 @@ class Ways:
                 (network, way._replace(destinations=way.destinations & ROUTABLE))
                 for network, port in self._routed_lans.items()
                 if self.may_connect(network, receiver.port.network)
-                for way in self._inside(Terminal(port, NOTHING), receiver)
+                for way in self.inside(Terminal(port, NOTHING), receiver)
                 if way.is_certain and way.seen is None
             ]
         return self._inbound[receiver]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 MAX_STEPS: Final = 300_000
@@ -13,10 +14,14 @@ class TooMuchWork(Exception):
 
 
 class Work:
-    def __init__(self) -> None:
+    def __init__(self, limit: int | None = None) -> None:
+        self._limit: float = MAX_STEPS if limit is None else limit
         self.steps = 0
+
+    def lift_limit(self) -> None:
+        self._limit = math.inf
 
     def spend(self, steps: int = 1) -> None:
         self.steps += steps
-        if self.steps > MAX_STEPS:
+        if self.steps > self._limit:
             raise TooMuchWork
