@@ -58,7 +58,7 @@ class _AclIndex:
         for position, rule in enumerate(rules):
             if rule.direction == direction and version in ip_versions(rule):
                 bit = 1 << position
-                self._by_peer[peers.number(rule.peer)] |= bit
+                self._by_peer[peers.number(rule)] |= bit
                 self.stateless |= 0 if rule.stateful else bit
                 for first, last in services(rule):
                     changes[first] ^= bit
@@ -95,7 +95,7 @@ class _Search:
         hiding = set[RuleId]()
         for version in ip_versions(rule):
             peers = self._peers[version]
-            for addresses in peers.alternatives(peers.number(rule.peer)):
+            for addresses in peers.alternatives(peers.number(rule)):
                 covering = self._covering_rules(rule_id, earlier_acls, version, addresses)
                 if covering is not None:
                     hiding |= covering
@@ -132,7 +132,7 @@ class _Search:
                 return None
             covering.add(earlier_id)
             earlier = self._acls[earlier_id.acl][earlier_id.position]
-            same_peers, other_peers, peer_steps = split(open_peers, peers.matched(peers.number(earlier.peer)))
+            same_peers, other_peers, peer_steps = split(open_peers, peers.matched(peers.number(earlier)))
             _, other_services, service_steps = split(open_services, services(earlier))
             self._steps_left -= peer_steps + service_steps + len(earlier.ports) // 10
             if other_peers:

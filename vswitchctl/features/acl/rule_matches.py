@@ -32,6 +32,10 @@ SYMBOLS: Final = 1 << 128
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
+_LINK_LOCAL_BLOCKS: Final = 0xFEBF << 112
+_BLOCK_SIZE: Final = 1 << 64
+"""Each network gets a block in an unused part of fe80::/10, which stands for its link-local traffic."""
+
 MAX_ADDRESSES: Final = 200_000
 """The approximate maximum number of IP addresses to look up when comparing ACL rules.
 
@@ -106,7 +110,8 @@ def _services(
 class PeerAddresses:
     """Resolves the sources and destinations ("peers") of ACL rules to IP addresses.
 
-    An unknown address, as with `ip: auto`, gets a placeholder number above all real addresses.
+    An unknown address, as with `ip: auto`, gets a placeholder number above all real addresses. A rule that
+    denies a network or a name also matches its link-local traffic, so its peer counts as another one.
     """
 
     def __init__(self, topology: Topology, version: int) -> None:
@@ -115,7 +120,7 @@ class PeerAddresses:
         self._all_addresses: Ranges = ((0, (1 << ADDRESS_BITS[version]) - 1),)
         self._symbols: dict[str | Peer, int] = {}
         self._addresses_read = 0
-        self._numbers: dict[Peer, int] = {}
+        self._numbers: dict[tuple[Peer, bool], int] = {}
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
@@ -125,11 +130,15 @@ class PeerAddresses:
         """A counter that estimates the work spent on address lookups. The caller reads and resets it."""
         for rules in topology.acls.values():
             for rule in rules:
-                if rule.peer not in self._numbers:
-                    self._add(rule.peer)
+                if self._key(rule) not in self._numbers:
+                    self._add(*self._key(rule))
 
-    def number(self, peer: Peer) -> int:
-        return self._numbers[peer]
+    def number(self, rule: Rule) -> int:
+        """Return the ID of a rule's peer."""
+        return self._numbers[self._key(rule)]
+
+    def _key(self, rule: Rule) -> tuple[Peer, bool]:
+        return rule.peer, self._version == 6 and rule.action != "allow"
 
     def matched(self, peer_number: int) -> Ranges:
         """Return the address ranges of an ACL rule's source or destination.
@@ -155,10 +164,12 @@ class PeerAddresses:
             self.steps += (len(self._by_size) + len(self._containing[address])) // 10
         return self._containing[address]
 
-    def _add(self, peer: Peer) -> None:
-        number = self._numbers[peer] = len(self._numbers)
+    def _add(self, peer: Peer, has_link_local: bool) -> None:
+        number = self._numbers[peer, has_link_local] = len(self._numbers)
         is_resolved = self._addresses_read < MAX_ADDRESSES
         pairs = list(self._prefixes(peer)) if is_resolved else [(self._symbol(peer), self._symbol(peer))]
+        if has_link_local:
+            pairs += ((prefix, prefix) for prefix in self._link_local(peer, is_resolved))
         prefixes = {prefix for prefix, _ in pairs}
         matched = merge(prefixes)
         if not peer.named or matched[:1] == self._all_addresses:
@@ -200,6 +211,24 @@ class PeerAddresses:
                 pools = self._ranges(topology.networks[interface.network].subnets)
                 yield from ((symbol, pool) for pool in pools)
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
+
+    def _link_local(self, peer: Peer, is_resolved: bool) -> Iterator[tuple[int, int]]:
+        """Yield the block of the peer's network, or an address in such a block for each of its names."""
+        if peer.network is not None:
+            first = self._block(peer.network)
+            yield first, first + _BLOCK_SIZE - 1
+        elif not is_resolved and peer.cidr is None:
+            yield self._symbol(f"link-local {peer}")
+        else:
+            for name in filter(None, (peer.portgroup, *peer_members(self._topology, peer))):
+                self._addresses_read += 1
+                interface = self._topology.interface(name)
+                network = name.partition("/")[0] if interface is None else interface.network
+                address = self._block(network) + self._symbol(peer if peer.portgroup else name)[0] - SYMBOLS
+                yield address, address
+
+    def _block(self, network: str) -> int:
+        return _LINK_LOCAL_BLOCKS + (self._symbol(f"network {network}")[0] - SYMBOLS) * _BLOCK_SIZE
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
         """Pair the placeholder for a VM's unknown IP address with each subnet of the VM's network."""

@@ -147,6 +147,22 @@ def test_notes_name_their_lines_and_leave_the_result_unchanged(cli: CommandLine,
     assert "has no effect" not in planned.out + planned.err
 
 
+@pytest.mark.parametrize(
+    ("earlier", "is_hidden"),
+    [
+        ([rule(peer="10.0.0.0/8", action="deny")], False),
+        ([rule(peer={"network": "lan"})], False),
+        ([rule(peer=FIXED)], False),
+        ([rule(peer={"network": "lan"}, action="deny")], True),
+        ([rule(peer=FIXED, action="deny")], True),
+        ([rule(peer="10.0.0.0/8"), rule(peer="fe80::/10")], True),
+    ],
+)
+def test_a_rule_that_denies_a_name_is_needed_for_its_link_local_traffic(earlier: list[Data], is_hidden: bool):
+    noted = messages(with_acls(["web"], web=[*earlier, rule(peer=FIXED, action="deny"), rule("tcp", 22)]))
+    assert (f"acls.web[{len(earlier)}]" in noted) == is_hidden
+
+
 def sample_packets(topology: Topology, random: Random) -> list[Packet]:
     """Return packets at and beside the boundaries of the random rules. The peer is at both ends."""
     ports = [0, 1, 53, 79, 80, 90, 91, 443, 1023, 1024, 8000, 8080, 8081, 8100, 8101, 65535]
@@ -155,7 +171,7 @@ def sample_packets(topology: Topology, random: Random) -> list[Packet]:
     contents += [
         {"protocol": number, "icmp_type": kind} for number in (1, 58) for kind in (8, 9, 13, 128, 139)
     ]
-    prefixes = ("10.1.0.", "10.2.0.", "192.0.2.", "fd00:1::", "fd00:2::", "2001:db8::")
+    prefixes = ("10.1.0.", "10.2.0.", "192.0.2.", "fd00:1::", "fd00:2::", "2001:db8::", "fe80::1:0:0:")
     addresses = [f"{prefix}{host}" for prefix in prefixes for host in range(1, 7)]
     macs = [*map(topology.endpoint_mac, topology.endpoints()), "02:00:00:00:00:99"]
     return [
