@@ -35,6 +35,10 @@ def test_a_plan_names_a_removed_acl_and_the_traffic_that_it_admits(stack: Stack,
         f"~ interface db1:eth0: acls: [postgres] -> []  ({file}:9)",
         "Impact on traffic:",
         "  gained all traffic except tcp 5432: web1:eth0 → db1:eth0",
+        (
+            "warning: no inbound rule remains for db1:eth0, so the default deny ends and all inbound traffic "
+            "is allowed. To keep it closed, add the rule {direction: in, action: deny}"
+        ),
         "Plan: 0 to add, 1 to change, 0 to remove",
     ]
     stack.apply(file)

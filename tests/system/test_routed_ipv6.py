@@ -59,9 +59,9 @@ def test_only_a_router_with_an_ipv6_route_is_open(stack, tmp_path, next_hop):
     with outsider("isp", "wan-out", "203.0.113.1/24"):
         run("ip", "netns", "exec", "isp", "sh", "-ec", SITE_ROUTER)
         plan = stack.call("plan", str(file))
-        warnings = " ".join((plan.stdout + plan.stderr).split())
-        assert "routers/red: the internet can reach red1:eth0 in 2001:db8:1::/64 with all traffic" in warnings
-        assert "routers/blue: the internet" not in warnings
+        printed = " ".join((plan.stdout + plan.stderr).split())
+        assert "gained all traffic (IPv6): outside → red1:eth0" in printed
+        assert "→ blue1:eth0" not in printed
         stack.apply(file)
         for address in (FAR4, FAR6):
             until_pinged("red1", address, "the next hop is resolved")

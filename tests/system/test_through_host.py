@@ -96,8 +96,11 @@ def exit_faults(stack):
 
 @pytest.mark.default
 def test_endpoints_reach_the_outside_and_are_reached(stack, applied):
-    assert "the internet can reach web1:80 at tcp port 8080 of the host's address" in applied
-    assert "the internet can reach web1:eth0, web2:eth0 in 2001:db8:1:0:1::/80 with all traffic" in applied
+    assert (
+        "gained tcp 8080, udp 8080: outside → web1:eth0, through the host's address, inside port 80"
+        in applied
+    )
+    assert "gained all traffic (IPv6): outside → web1:eth0" in applied
     with serving(PROVIDER, "web1", "web2", "mail1"):
         seen_as = {
             ("web1", FAR4): HOST4,

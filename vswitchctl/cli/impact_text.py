@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.cli.plan_text import first_lines
+from vswitchctl.cli.plan_text import pairs_text
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
@@ -13,15 +13,13 @@ if TYPE_CHECKING:
 
 
 def impact_lines(view: ImpactView) -> Iterator[str]:
+    least = "" if getattr(view, "complete", True) else "at least "  # Older daemons do not send this field.
     yield (
-        f"Impact: the change allows {counted(view.gained, 'new path')} and blocks "
-        f"{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."
+        f"Impact: the change allows {least}{counted(view.gained, 'new path')} and blocks "
+        f"{least}{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."
     )
     for line in view.lines:
         yield from _traffic_change_lines(line)
-    for mark, nat_paths in (("+", view.outside_gained), ("-", view.outside_lost)):
-        for text in first_lines([path.text for path in nat_paths], MAX_NAT_PATHS, "NAT path"):
-            yield f"  {mark} {text}"
     if view.more:
         yield (
             f"  The list of traffic changes is shortened by {counted(view.more, 'line')}. To see the "
@@ -49,10 +47,7 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
 
 def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
     mark = "+" if line.gained else "-"
-    pairs = counted(line.pairs - 1, "more pair")
-    more = f" and {pairs}, {' → '.join(line.networks)}" if line.pairs > 1 else ""
-    endpoints = f"{line.source} → {line.to}{more}"
-    yield f"  {mark} {', '.join(_merge_ip_versions(line.traffic))}: {endpoints}"
+    yield f"  {mark} {', '.join(_merge_ip_versions(line.traffic))}: {pairs_text(line)}"
     yield (
         f"      {_format_reason(line.reason, line.line)}; before: "
         f"{_format_reason(line.before, line.before_line)}"
@@ -72,7 +67,6 @@ def _merge_ip_versions(texts: Sequence[str]) -> list[str]:
 
 
 MAX_NAMES = 8
-MAX_NAT_PATHS = 20
 
 
 def _join_names(names: Sequence[str]) -> str:

@@ -38,7 +38,7 @@ EXIT_CHANGES = 2
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
 """The kinds of objects that connect a topology to external networks.
 
-The `plan` command cannot predict effects on external traffic, so it warns if these objects change.
+A plan cannot know which systems are behind them, so it says so if these objects change.
 """
 
 VerboseOption = Annotated[
@@ -58,8 +58,8 @@ def plan(
         typer.Option(
             "--impact",
             help=(
-                "Compute the impact on traffic even if the topology is large. Also show the rules that "
-                "cause the impact, and the flow counts."
+                "Show the rules that allow or block the changed traffic, and the flow counts. Also raise "
+                "the work limit of the comparison."
             ),
         ),
     ] = False,
@@ -157,14 +157,11 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
         yield [(f"Devices and flows: {_device_counts(view)}", "")]
     yield from address_lines(declared.addresses, verbose=verbose)
     if not all(change.cosmetic for change in declared.changes):
-        yield from traffic_lines(declared.traffic, verbose=verbose)
+        yield from traffic_lines(declared, verbose=verbose)
         if view.generation and any(change.kind in OUTWARD_KINDS for change in declared.changes):
             yield [
                 (
-                    (
-                        "Traffic to systems outside the topology may also change. The plan does not list "
-                        "such traffic."
-                    ),
+                    ("The plan assumes that the same systems are behind each uplink and next hop as before."),
                     "yellow",
                 )
             ]

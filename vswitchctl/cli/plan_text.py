@@ -16,9 +16,10 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import (
         AddressChange,
+        ChangedPairs,
         DeclaredChange,
+        DeclaredPlan,
         FieldChange,
-        TrafficChange,
         UnmatchedName,
     )
 
@@ -82,33 +83,28 @@ def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterato
         ]
 
 
-def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> Iterator[Line]:
-    """Yield the summary of a plan's impact on traffic. `changes` is None if the impact was not computed."""
+def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
+    """Yield the summary of a plan's impact on traffic, beginning with what is newly open to the outside."""
     heading = ("Impact on traffic:", "bold")
+    changes = declared.traffic
     if changes is None:
-        yield [
-            heading,
-            (
-                (
-                    " the impact was not computed, because the topology is large. Run vswitchctl plan with "
-                    "--impact."
-                ),
-                "",
-            ),
-        ]
-        return
-    yield (
-        [heading]
-        if changes
-        else [
-            heading,
-            (" the same traffic is allowed as before, both between endpoints and through NAT.", ""),
-        ]
+        changes = getattr(declared, "partial_traffic", ())  # Older daemons do not send this field.
+        extent = "not computed beyond these lines" if changes else "not computed"
+        remedy = "Run vswitchctl plan with --impact, or make a smaller change."
+        yield [heading, (f" {extent}, because the comparison takes too much work. {remedy}", "")]
+    elif changes:
+        yield [heading]
+    else:
+        yield [heading, (" the same traffic is allowed as before.", "")]
+    gains = [change for change in changes if change.gained]
+    sections = (
+        ("gained", "bold yellow", [change for change in gains if change.networks[0] == "outside"]),
+        ("lost", "red", [change for change in changes if not change.gained]),
+        ("gained", "green", [change for change in gains if change.networks[0] != "outside"]),
     )
-    for gained, word, style in ((False, "lost", "red"), (True, "gained", "green")):
-        selected = [change for change in changes if change.gained == gained]
+    for word, style, selected in sections:
         for change in selected if verbose else selected[:MAX_LINES]:
-            yield [(f"  {word:6} ", style), (_traffic_text(change), "")]
+            yield [(f"  {word:6} ", style), (f"{change.traffic}: {pairs_text(change)}", "")]
         if not verbose and len(selected) > MAX_LINES:
             yield [
                 (f"  {word:6} ", style),
@@ -182,16 +178,26 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
     return f"{text[:MAX_VALUE_LENGTH]}... ({_VERBOSE_HINT})"
 
 
-def _traffic_text(change: TrafficChange) -> str:
-    text = f"{change.traffic}: {change.source} → {change.to}"
-    if change.nat_address:
-        text += f", NAT address {change.nat_address}"
-    if change.through_host:
-        text += ", through the host's address"
+def pairs_text(change: ChangedPairs) -> str:
+    """Name the two sides of a changed traffic, and its path. Older daemons send only some of the fields."""
+    source = _limited(change.source, getattr(change, "source_addresses", ""))
+    to = _limited(change.to, getattr(change, "to_addresses", ""))
+    parts = [f"{source} → {to}"]
+    if address := getattr(change, "nat_address", ""):
+        parts.append(f"NAT address {address}")
+    if getattr(change, "through_host", False):
+        parts.append("through the host's address")
+    if port := getattr(change, "inside_port", 0):
+        parts.append(f"inside port {port}")
     if change.pairs > 1:
-        text += (
-            f", {_format_omitted(change.pairs - 1, 'pair')} (source network: "
-            f"{change.networks[0]}, destination "
-            f"network: {change.networks[1]})"
-        )
-    return text
+        networks = f"source network: {change.networks[0]}, destination network: {change.networks[1]}"
+        parts.append(f"{_format_omitted(change.pairs - 1, 'pair')} ({networks})")
+    if getattr(change, "later_vms", False):
+        parts.append("also for VMs that join later")
+    if not getattr(change, "certain", True):
+        parts.append("not certain")
+    return ", ".join(parts)
+
+
+def _limited(name: str, addresses: str) -> str:
+    return f"{name} ({addresses})" if addresses else name

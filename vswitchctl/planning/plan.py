@@ -12,7 +12,6 @@ from vswitchctl.compiler.compile import Compiler
 from vswitchctl.compiler.wiring import compile_tunnel_ends_and_uplinks
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
-from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.prepared import Basis, Prepared
@@ -25,9 +24,10 @@ from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import acts_for_viewer
 from vswitchctl.pipeline.app import App
+from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
-from vswitchctl.planning.declared.view import declared_plan
+from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.prepare import prepare
@@ -161,12 +161,12 @@ class Planner:
         candidate = proposal.candidate
         renumbered = _renumbered(proposal)
         view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
+        view = with_declared_plan(view, stored, renumbered)
         return view.model_copy(
             update={
                 "warnings": (*validation_warnings(candidate.topology), *proposal.warnings, *view.warnings),
                 "addresses": changed_addresses(candidate.declared, stored.declared if stored else None),
                 "kept": proposal.kept,
-                "declared": declared_plan(stored, renumbered, impact=impact),
             }
         )
 
@@ -204,7 +204,7 @@ class Planner:
             host, desired = self._desired(candidate, declared, intent)
             view = self._view(candidate, desired, host, flows=flows)
         if impact:
-            view = with_impact(intent, renumbered, view, desired)
+            view = with_budgets(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
         feature_warnings = [
             text

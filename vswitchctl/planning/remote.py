@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager
 
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.doctor.switch import MIN_OVS_VERSION
-from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.meter import limits_packet_ins
@@ -17,6 +16,7 @@ from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import acts_for_viewer
 from vswitchctl.pipeline.app import App
+from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.refuse import refuse_conflicts
 from vswitchctl.reconcile.diff import diff
@@ -95,7 +95,7 @@ class RemotePlanner:
                     )
                 _refuse_incapable(place, switch_loop, ovs, desired, known=known)
                 view = build_host_plan(switch_loop, candidate, desired, netlink, ovs, flows=flows)
-                return with_impact(intent, candidate, view, desired) if impact else view
+                return with_budgets(intent, candidate, view, desired) if impact else view
             except (Unreachable, ApplyError) as error:
                 if known or not self._manages(switch):
                     return _unreachable_plan(candidate, switch, error)

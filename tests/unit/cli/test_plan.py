@@ -36,7 +36,7 @@ def test_both_clients_show_the_declared_change_and_no_device(capsys: pytest.Capt
         assert capsys.readouterr().out.splitlines() == [
             "~ interface db1:eth0: acls: [postgres] -> []  (new.yaml:17)",
             "Impact on traffic:",
-            "  gained all traffic except tcp 5432: web1:eth0 → db1:eth0",
+            "  gained all traffic except tcp 5432: web1:eth0 → db1:eth0, also for VMs that join later",
             "warning: a warning",
             "Plan: 0 to add, 1 to change, 0 to remove",
         ]

@@ -5,24 +5,22 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
-import pytest
-
 from tests.support.paths import ROOT
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.plan_text import address_lines, traffic_lines
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
-from vswitchctl.planning.declared import traffic as traffic_module
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.vm_protection import disconnected_vm_warnings
 from vswitchctl.topology.joined_nics import with_joined_nics
 
+LATER = ", also for VMs that join later"
 MEMBER = JoinedNic("", "shop", "lan", "", "uuid", "vm1", "52:54:00:00:00:01", "", "10.1.0.50/24", 40000, 9, 1)
 
 
 def traffic(new: Stored, old: Stored | None = None) -> list[str]:
-    lines = traffic_lines(declared_plan(old or stored(SHOP), new).traffic, verbose=True)
+    lines = traffic_lines(declared_plan(old or stored(SHOP), new), verbose=True)
     return [" ".join("".join(text for text, _ in line).split()) for line in lines][1:]
 
 
@@ -39,31 +37,31 @@ def with_vm(*edits: tuple[str, str]) -> tuple[Stored, Stored]:
 
 def test_a_changed_port_loses_the_old_port_and_gains_the_new_port() -> None:
     assert traffic(edited(("[5432]", "[3306]"))) == [
-        "lost tcp 5432: web1:eth0 → db1:eth0",
-        "lost tcp 15432: outside → db1:eth0, NAT address 198.51.100.10",
-        "gained tcp 3306: web1:eth0 → db1:eth0",
+        "lost tcp 15432: outside → db1:eth0, NAT address 198.51.100.10, inside port 5432",
+        f"lost tcp 5432: web1:eth0 → db1:eth0{LATER}",
+        f"gained tcp 3306: web1:eth0 → db1:eth0{LATER}",
     ]
 
 
 def test_a_removed_acl_gains_also_the_protocols_that_no_rule_names() -> None:
     assert traffic(edited((", acls: postgres", ""))) == [
-        "gained all traffic except tcp 5432: web1:eth0 → db1:eth0"
+        f"gained all traffic except tcp 5432: web1:eth0 → db1:eth0{LATER}"
     ]
 
 
 def test_the_ports_of_a_floating_ip_are_named() -> None:
     assert traffic(edited(("[80, 443]", "[80, 8000-8100]"))) == [
-        "lost tcp 443: db1:eth0 → web1:eth0",
-        "lost tcp 443: outside → web1:eth0, NAT address 198.51.100.11",
-        "gained tcp 8000-8100: db1:eth0 → web1:eth0",
         "gained tcp 8000-8100: outside → web1:eth0, NAT address 198.51.100.11",
+        "lost tcp 443: outside → web1:eth0, NAT address 198.51.100.11",
+        f"lost tcp 443: db1:eth0 → web1:eth0{LATER}",
+        f"gained tcp 8000-8100: db1:eth0 → web1:eth0{LATER}",
     ]
 
 
 def test_a_new_nat_address_replaces_the_old_address() -> None:
     lines = traffic(edited(("nat: 198.51.100.10", "nat: 198.51.100.20")))
-    assert "lost all traffic: db1:eth0 → outside, NAT address 198.51.100.10" in lines
-    assert "gained all traffic: db1:eth0 → outside, NAT address 198.51.100.20" in lines
+    assert f"lost all traffic: db1:eth0 → outside, NAT address 198.51.100.10{LATER}" in lines
+    assert f"gained all traffic: db1:eth0 → outside, NAT address 198.51.100.20{LATER}" in lines
 
 
 def test_the_ip_version_is_named_if_only_one_version_changes() -> None:
@@ -73,18 +71,7 @@ def test_the_ip_version_is_named_if_only_one_version_changes() -> None:
         ("10.1.0.12/24", '[10.1.0.12/24, "fd00::12/64"]'),
     )
     new = edited(*dual_stack, ("ports: [5432]", "ports: [5432], from: 0.0.0.0/0"))
-    assert traffic(new, edited(*dual_stack)) == ["lost tcp 5432 (IPv6): web1:eth0 → db1:eth0"]
-
-
-def test_a_large_topology_is_not_analysed_unless_the_caller_asks(monkeypatch: pytest.MonkeyPatch) -> None:
-    bridges = "".join(f"  b{number}: {{kind: bridge}}\n" for number in range(traffic_module.MAX_NODES))
-    large = ("nodes:\n", f"nodes:\n{bridges}")
-    old, new = edited(large), edited(large, ("[5432]", "[3306]"))
-    assert declared_plan(old, new, impact=True).traffic
-    monkeypatch.delattr(traffic_module, "all_kinds_of_traffic")  # The first step of the analysis.
-    assert declared_plan(old, new).traffic is None
-    (line,) = traffic_lines(None, verbose=False)
-    assert "not computed" in line[1][0] and "--impact" in line[1][0]
+    assert traffic(new, edited(*dual_stack)) == [f"lost tcp 5432 (IPv6): web1:eth0 → db1:eth0{LATER}"]
 
 
 def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> None:

@@ -21,8 +21,6 @@ from vswitchctl.topology.queries.routing import AnyAddress, is_routed, next_hop_
 from vswitchctl.topology.queries.through_host import INTERNET, UNIQUE_LOCAL, Exit, find_exits
 from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes
 
-Views = tuple[OutsideView, ...]
-
 
 class NatPath(NamedTuple):
     """An endpoint's inbound or outbound access to an external network through NAT.
@@ -276,19 +274,3 @@ def outside_view(stored: Stored, way: NatPath) -> OutsideView:
         through_host=way.through_host,
         line=stored.source(Section.ROUTERS.id(way.router), way.rule),
     )
-
-
-def outside_changes(old: Stored | None, new: Stored) -> tuple[Views, Views]:
-    """Return the NAT access that endpoints gain and lose in a topology change, as (gained, lost)."""
-    before = {} if old is None else _views(old)
-    after = _views(new)
-    gained = tuple(view for key, view in after.items() if key not in before)
-    return gained, tuple(view for key, view in before.items() if key not in after)
-
-
-def _views(stored: Stored) -> dict[tuple[bool, str, str, str], OutsideView]:
-    return {_key(way): outside_view(stored, way) for way in find_nat_paths(stored.topology)}
-
-
-def _key(way: NatPath) -> tuple[bool, str, str, str]:
-    return way.incoming, way.end, way.address, way.service

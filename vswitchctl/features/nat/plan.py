@@ -12,7 +12,6 @@ from ipaddress import ip_address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
-from vswitchctl.features.nat.plan_inbound_access import describe_new_inbound_access
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.host_device import host_port
@@ -147,5 +146,4 @@ def refuse_older_hosts(topology: Topology, stored: Stored | None, read_hosts: Re
 HOOKS = PlanHooks(
     refuse_in_cluster=refuse_older_hosts,
     refuse_on_host=refuse_taken_addresses,
-    change_warnings=describe_new_inbound_access,
 )

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Literal, Self
+from typing import Final, Literal, Self
 
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
+
+OUTSIDE: Final = "outside"
 
 
 class FieldChange(View):
@@ -86,35 +88,55 @@ class AddressChange(View):
     consequence: str = Field(description="A sentence that explains what the change means for the endpoint.")
 
 
-class TrafficChange(View):
-    """Traffic that a topology change newly allows or blocks.
-
-    Many pairs of endpoints may be affected. `source` and `to` name the first pair as an example.
-    """
+class ChangedPairs(View):
+    """Pairs of endpoints that gain or lose traffic. `source` and `to` name the first pair as an example."""
 
     gained: bool
-    traffic: str = Field(
+    source: str = Field(
         description=(
-            "The protocols and ports of the traffic, such as 'tcp 80,443' or 'all traffic except udp 53'."
+            "The name of an endpoint, 'outside' for the outside network of a router, or words for the "
+            "systems on a physical LAN or for VMs that may join later."
         )
     )
-    source: str = Field(
-        description="The name of an endpoint. The value 'outside' stands for the outside network of a router."
-    )
-    to: str = Field(
-        description="The name of an endpoint, a DNS name, or 'outside' for the outside network of a router."
-    )
+    to: str = Field(description="A DNS name, or the same as for `source`.")
     pairs: int
     networks: tuple[str, str] = Field(
         description=(
-            "Two network names: the network of the source endpoints, and the network of the destination "
-            "endpoints."
+            "The networks of the sources and of the destinations. The value 'outside' stands for all systems "
+            "that the topology does not declare."
         )
     )
     nat_address: str = Field(
         "", description="The outside address of the endpoint, if NAT translates the traffic."
     )
     through_host: bool = Field(False, description="True if the traffic uses the address of an exit host.")
+    inside_port: int = Field(0, description="The port to which a port forward translates the traffic, or 0.")
+    source_addresses: str = Field(
+        "",
+        description=(
+            "The source addresses to which the change is limited, such as '192.0.2.0/24' or 'any address "
+            "except 192.0.2.0/24'. Empty if it is not limited."
+        ),
+    )
+    to_addresses: str = Field("", description="The same as `source_addresses`, for the destinations.")
+    certain: bool = Field(
+        True,
+        description=(
+            "False if the topology does not decide whether the connections work, for example because they "
+            "need an outside router or a forged address, or if only their first packets pass."
+        ),
+    )
+    later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
+
+
+class TrafficChange(ChangedPairs):
+    """Traffic that a topology change newly allows or blocks."""
+
+    traffic: str = Field(
+        description=(
+            "The protocols and ports of the traffic, such as 'tcp 80,443' or 'all traffic except udp 53'."
+        )
+    )
 
 
 class NameUse(View):
@@ -156,9 +178,12 @@ class DeclaredPlan(View):
     traffic: tuple[TrafficChange, ...] | None = Field(
         (),
         description=(
-            "The traffic that the change allows or blocks. Null if the topology is large and the request "
-            "did not set `impact=true`."
+            "The traffic that the change allows or blocks. New access from the outside comes first. Null if "
+            "the comparison has reached its work limit, which `impact=true` raises."
         ),
+    )
+    partial_traffic: tuple[TrafficChange, ...] = Field(
+        (), description="If `traffic` is null, the changes that were found before the work limit."
     )
     unmatched_vms: tuple[UnmatchedName, ...] = Field(
         (),
@@ -206,18 +231,10 @@ class FlowCount(View):
     remove: int = 0
 
 
-class ImpactLine(View):
-    """A group of endpoint pairs that gain or lose connectivity for the same reason.
+class ImpactLine(ChangedPairs):
+    """Traffic that a topology change newly allows or blocks, with the reasons for the first pair."""
 
-    `source` and `to` name the first pair as an example.
-    """
-
-    gained: bool
     traffic: tuple[str, ...]
-    pairs: int
-    source: str
-    to: str
-    networks: tuple[str, str]
     reason: str = Field(description="The reason why the traffic is allowed or blocked after the change.")
     line: str | None = Field(
         None,
@@ -306,9 +323,10 @@ class ImpactView(View):
         )
     )
     lines: tuple[ImpactLine, ...] = Field(
-        description=(
-            "The 20 connectivity changes that affect the most endpoint pairs, sorted by the number of pairs."
-        )
+        description="The first 20 changes of the traffic, in the order of the field `traffic` of the plan."
+    )
+    complete: bool = Field(
+        True, description="False if the comparison has reached its work limit, so that more may change."
     )
     more: int = Field(
         0,
@@ -321,7 +339,7 @@ class ImpactView(View):
     acls: tuple[AclBudget, ...] = ()
     most_flows: int = Field(description="The limit on the number of OpenFlow flows for one ACL.")
     outside_gained: tuple[OutsideView, ...] = Field(
-        (), description="The new NAT paths, both inbound and outbound, that result from the change."
+        (), description="The inbound and outbound NAT paths on which the change allows more traffic."
     )
     outside_lost: tuple[OutsideView, ...] = ()
 
@@ -333,8 +351,8 @@ class ImpactView(View):
     def beside(self, *others: ImpactView) -> Self:
         """Merge the reports of several hosts about the impact of a topology change.
 
-        The flow counts and affected ports of all hosts are combined. The connectivity changes need no
-        merging, because they are the same in every report.
+        The flow counts and affected ports of all hosts are combined. Only this report has the changes
+        of the traffic.
         """
         views: tuple[ImpactView, ...] = (self, *others)
         return self.model_copy(

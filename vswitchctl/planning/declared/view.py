@@ -4,30 +4,54 @@ from __future__ import annotations
 
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.plan import DeclaredPlan
+from vswitchctl.model.views.plan import DeclaredPlan, PlanView
 from vswitchctl.planning.declared.addresses import address_changes
 from vswitchctl.planning.declared.difference import Declaration, declared_changes
-from vswitchctl.planning.declared.traffic import traffic_changes
 from vswitchctl.planning.declared.unmatched_names import unmatched_names
+from vswitchctl.planning.traffic.default_deny import default_deny_warnings
+from vswitchctl.planning.traffic.impact import with_traffic
+from vswitchctl.planning.traffic.summary import TrafficSummary, summarize_traffic
 
 
-def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
+def declared_plan(old: Stored | None, new: Stored | None) -> DeclaredPlan:
     """Compare the stored topology with the proposed topology.
 
-    `old` is None if the topology is being created. `new` is None if the topology is being deleted. For a
-    large topology, the effect on traffic is computed only if `impact` is true.
+    `old` is None if the topology is being created. `new` is None if the topology is being deleted.
     """
+    return _compare(old, new, impact=False)[0]
+
+
+def with_declared_plan(view: PlanView, old: Stored | None, new: Stored) -> PlanView:
+    """Add the comparison to the plan of a host, with the details of the traffic if it has an impact."""
+    declared, summary = _compare(old, new, impact=view.impact is not None)
+    opened = default_deny_warnings(old.declared, new.declared) if old and declared.changes else ()
+    return view.model_copy(
+        update={
+            "declared": declared,
+            "impact": view.impact and with_traffic(view.impact, summary, old, new),
+            "warnings": (*opened, *view.warnings),
+        }
+    )
+
+
+def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[DeclaredPlan, TrafficSummary]:
     changes = declared_changes(_declaration(old), _declaration(new))
     unmatched = () if new is None else tuple(unmatched_names(new))
     if all(change.cosmetic for change in changes):
-        return DeclaredPlan(changes=changes, unmatched_vms=unmatched)
+        return DeclaredPlan(changes=changes, unmatched_vms=unmatched), TrafficSummary(
+            [], [], is_complete=True
+        )
     before, after = (Topology(name="none") if side is None else side.topology for side in (old, new))
-    return DeclaredPlan(
+    summary = summarize_traffic(before, after, impact=impact)
+    traffic = tuple(line.change for line in summary.lines)
+    declared = DeclaredPlan(
         changes=changes,
         addresses=tuple(address_changes(before, after)),
-        traffic=traffic_changes(before, after, bounded=not impact),
+        traffic=traffic if summary.is_complete else None,
+        partial_traffic=() if summary.is_complete else traffic,
         unmatched_vms=unmatched,
     )
+    return declared, summary
 
 
 def _declaration(stored: Stored | None) -> Declaration | None:

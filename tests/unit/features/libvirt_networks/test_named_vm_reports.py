@@ -96,20 +96,23 @@ def test_a_long_list_of_names_says_how_to_see_the_rest(plan_lines):
         ),
         (
             ("portgroup: web/app", "portgroup: web/default"),
-            [f"  lost   tcp 6379: {APP1_END} → db:eth0", f"  gained tcp 6379: {WEB1_END} → db:eth0"],
+            [
+                f"  lost   tcp 6379: {APP1_END} → db:eth0, also for VMs that join later",
+                f"  gained tcp 6379: {WEB1_END} → db:eth0, also for VMs that join later",
+            ],
         ),
         (
             ("web/web1:80", "web/later:80"),
             [
-                f"  lost   tcp 8080: outside → {WEB1_END}, NAT address 198.51.100.10",
+                f"  lost   tcp 8080: outside → {WEB1_END}, NAT address 198.51.100.10, inside port 80",
                 "note: the name web/later matches no VM yet (shop.yaml:22)",
             ],
         ),
         (
             ("11: web/web1", "11: web/app1"),
             [
-                f"  lost   all traffic: outside → {WEB1_END}, NAT address 198.51.100.11",
                 f"  gained all traffic: outside → {APP1_END}, NAT address 198.51.100.11",
+                f"  lost   all traffic: outside → {WEB1_END}, NAT address 198.51.100.11",
             ],
         ),
         (

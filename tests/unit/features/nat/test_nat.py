@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.tracing.translations import (
     reply_translation,
 )
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.outside import find_nat_paths, outside_changes
+from vswitchctl.diagnostics.verification.outside import find_nat_paths
 from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.topology import Topology
@@ -176,20 +176,6 @@ def test_a_machine_in_the_outer_network_is_where_its_uplink_is() -> None:
         link = f'  - {{ends: ["www:eth0", {bridge}]}}\n'
         findings = load_text(text.replace("links:\n", f"links:\n{link}")).findings
         assert [finding.severity for finding in findings] == ["warning"] * warned, findings
-
-
-def test_an_apply_says_which_ways_out_and_in_it_changes() -> None:
-    old = allocated(load_text(POOL).require())
-    text = POOL.replace("port: 80-81, to: [web1, web2, web3]", "port: 80, to: web1")
-    gained, lost = outside_changes(old, allocated(load_text(text).require()))
-    assert [view.text for view in gained] == [
-        "inbound connections that reach endpoint web1:eth0 through NAT address 198.51.100.2, tcp 80"
-    ]
-    assert (
-        len(lost) == 3
-        and lost[0].text
-        == "inbound connections that reach endpoint web1:eth0 through NAT address 198.51.100.2, tcp 80-81"
-    )
 
 
 ENTRY = (

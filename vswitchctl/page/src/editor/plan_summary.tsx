@@ -9,13 +9,11 @@ import { baseName } from "./files";
 const MAX_ENTRIES = 200;
 const ACTION_TONES = { add: "ok", change: "warn", remove: "bad" } as const;
 
-type Traffic = Pick<Schemas["TrafficChange"], "gained" | "traffic" | "source" | "to" | "pairs"> & {
-  nat_address?: string;
-};
+type Traffic = Schemas["TrafficChange"];
 
 export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   const { declared, impact } = plan;
-  const traffic = declared?.traffic ?? (impact ? trafficOfImpact(impact) : []);
+  const traffic = declared?.traffic ?? declared?.partial_traffic ?? [];
   if (
     ![declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows].some((list) => list?.length)
   ) {
@@ -23,16 +21,14 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   }
   return (
     <>
-      <Entries
-        name="traffic"
-        title="Effect on traffic"
-        entries={traffic}
-        render={trafficEntry}
-        omitted={declared?.traffic ? 0 : impact?.more}
-      />
-      {!traffic.length && (
-        <p class="soft">The same traffic is allowed between the endpoints before and after the change.</p>
+      <Entries name="traffic" title="Effect on traffic" entries={traffic} render={trafficEntry} />
+      {!declared?.traffic && (
+        <Notice tone="warn">
+          The effect on traffic was not computed completely, because the comparison takes too much work. Any
+          traffic may change.
+        </Notice>
       )}
+      {declared?.traffic?.length === 0 && <p class="soft">The same traffic is allowed as before.</p>}
       {!!impact?.ending && (
         <Notice tone="warn">The change will end the open connections that are no longer allowed.</Notice>
       )}
@@ -112,20 +108,46 @@ function Entries<Entry>({ name, title, entries, render, omitted = 0, folded }: E
 const cite = (source?: string | null) => source && <span class="soft"> ({source})</span>;
 const citeLine = (source?: string | null) => cite(source && baseName(source));
 
-function trafficEntry({ gained, traffic, source, to, pairs, nat_address: natAddress }: Traffic) {
+const limited = (addresses: string) => addresses && <span class="soft"> ({addresses})</span>;
+
+function trafficEntry(change: Traffic) {
+  const { gained, pairs } = change;
+  const details = [
+    change.nat_address && `NAT address ${change.nat_address}`,
+    change.through_host && "through the host's address",
+    change.inside_port && `inside port ${change.inside_port}`,
+    change.certain === false && "not certain",
+  ].filter(Boolean);
   return (
     <div class={`impact ${gained ? "impact-gained" : "impact-lost"}`}>
       <span class="impact-arrow">
-        <Badge tone={gained ? "ok" : "bad"}>{gained ? "gained" : "lost"}</Badge> <b>{traffic}</b>
-        {natAddress && ` (NAT address ${natAddress})`}
+        <Badge tone={toneOf(change)}>{gained ? "gained" : "lost"}</Badge> <b>{change.traffic}</b>
+        {details.length > 0 && ` (${details.join(", ")})`}
       </span>
       <span class="visually-hidden"> from </span>
-      <span class="impact-end impact-source">{source}</span>
+      <span class="impact-end impact-source">
+        {change.source}
+        {limited(change.source_addresses)}
+      </span>
       <span class="visually-hidden"> to </span>
-      <span class="impact-end">{to}</span>
-      {pairs > 1 && <span class="soft impact-more"> and {count(pairs - 1, "more pair")}</span>}
+      <span class="impact-end">
+        {change.to}
+        {limited(change.to_addresses)}
+      </span>
+      {(pairs > 1 || change.later_vms) && (
+        <span class="soft impact-more">
+          {pairs > 1 && ` and ${count(pairs - 1, "more pair")}`}
+          {change.later_vms && " (also for VMs that join later)"}
+        </span>
+      )}
     </div>
   );
+}
+
+/** New access from the outside is no good news, so it has the tone of a warning. */
+function toneOf({ gained, networks }: Traffic) {
+  if (!gained) return "bad";
+  return networks[0] === "outside" ? "warn" : "ok";
 }
 
 function declaredEntry({ action, kind, name, source, context, fields }: Schemas["DeclaredChange"]) {
@@ -189,24 +211,6 @@ function deviceEntry({ action, kind, name, host, reason }: Schemas["ChangeView"]
       {cite(reason)}
     </>
   );
-}
-
-/** Derive the changes of the traffic for a plan that has no summary of them. */
-function trafficOfImpact(impact: Schemas["ImpactView"]): Traffic[] {
-  const translated = (paths: Schemas["OutsideView"][], gained: boolean) =>
-    paths.map((path) => ({
-      gained,
-      traffic: path.service || "all permitted traffic",
-      source: path.incoming ? "outside" : path.endpoint,
-      to: path.incoming ? path.endpoint : "outside",
-      pairs: 1,
-      nat_address: path.address,
-    }));
-  return [
-    ...impact.lines.map(trafficOfLine),
-    ...translated(impact.outside_lost, false),
-    ...translated(impact.outside_gained, true),
-  ];
 }
 
 /** Join kinds of traffic such as "tcp 80 (IPv4)". The IP version is omitted if both versions are present. */

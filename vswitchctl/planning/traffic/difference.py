@@ -1,0 +1,192 @@
+"""Subtract the traffic before a change from the traffic after it, and the other way round."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.assertions.addresses import subnets
+from vswitchctl.diagnostics.verification.assertions.boxes import Box, merge, subtract
+from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
+from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.services import (
+    Packet,
+    in_both_versions,
+    services,
+    whole_protocols,
+)
+from vswitchctl.diagnostics.verification.assertions.stations import declared_addresses, mentioned_vms
+from vswitchctl.diagnostics.verification.assertions.work import Work
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.traffic.grouping import list_groups
+from vswitchctl.planning.traffic.groups import AddressKind, Group
+from vswitchctl.planning.traffic.reach import Path, Reach, Side, Traffic, find_reach
+from vswitchctl.topology.queries.routing import router_of
+
+
+class Difference(NamedTuple):
+    """Traffic that a change allows or blocks.
+
+    `is_implied` is true for a side way, such as link-local addresses or NAT, between stations that can also
+    use their primary addresses for the same services. It is also true if an unchanged sender may be relayed
+    to a receiver, because the receiver's change for the outside says as much.
+    """
+
+    gained: bool
+    is_certain: bool
+    sender: Side
+    receiver: Side
+    path: Path
+    box: Box
+    is_implied: bool = False
+
+
+class Comparison:
+    """Compares two valid versions of a topology. It raises TooMuchWork when `work` is used up."""
+
+    def __init__(self, old: Topology, new: Topology, work: Work) -> None:
+        self._work = work
+        self._sites = (Site(old, work, mentioned_vms(new)), Site(new, work, mentioned_vms(old)))
+        self.groups = list_groups(*self._sites)
+        self._areas = {group: _find_areas(group) for group in self.groups}
+        self._hidden: dict[tuple[str, frozenset[str]], Ranges] = {}
+
+    def list_differences(self) -> Iterator[Difference]:
+        """Yield the traffic from the outside first, so that a work limit cuts off less important traffic."""
+        uplinks = [group for group in self.groups if group.port.is_uplink]
+        inside = [group for group in self.groups if not group.port.is_uplink]
+        for senders, receivers in ((uplinks, self.groups), (inside, uplinks), (inside, inside)):
+            for sender, receiver in self._list_pairs(senders, receivers):
+                yield from self._compare(self._side(sender, receiver), self._side(receiver, sender))
+
+    def _list_pairs(
+        self, senders: Sequence[Group], receivers: Sequence[Group]
+    ) -> Iterator[tuple[Group, Group]]:
+        changed = [group for group in receivers if group.may_receive_otherwise]
+        for sender in senders:
+            candidates = receivers if sender.may_send_otherwise else changed
+            self._work.spend(len(candidates) // 16)
+            for receiver in candidates:
+                if self._may_connect(sender, receiver):
+                    self._work.spend()
+                    yield sender, receiver
+
+    def _may_connect(self, sender: Group, receiver: Group) -> bool:
+        if sender.port.is_uplink or receiver.port.is_uplink:
+            return sender is not receiver and not self._areas[sender].isdisjoint(self._areas[receiver])
+        return any(
+            a.site.ways.may_connect(a.port.network, b.port.network)
+            for a, b in ((sender.before, receiver.before), (sender.after, receiver.after))
+            if a and b
+        )
+
+    def _side(self, group: Group, other: Group) -> Side:
+        if not group.port.is_uplink:
+            return Side(group, NOTHING)
+        key = (group.port.network, self._areas[other])
+        if key not in self._hidden:
+            self._hidden[key] = Ranges.union(_find_inside(site.topology, *key) for site in self._sites)
+        return Side(group, self._hidden[key])
+
+    def _compare(self, sender: Side, receiver: Side) -> Iterator[Difference]:
+        before = find_reach(sender, sender.group.before, receiver, receiver.group.before)
+        after = find_reach(sender, sender.group.after, receiver, receiver.group.after)
+        for gained, more, less in ((True, after, before), (False, before, after)):
+            for is_certain, path, boxes in self._subtract(more, less):
+                direct = (more.certain if is_certain else more.possible).get(Path(), ())
+                for box in _without_vague(sender.group, receiver.group, boxes):
+                    found = Difference(gained, is_certain, sender, receiver, path, box)
+                    yield from self._mark_implied(found, direct)
+
+    def _subtract(self, more: Reach, less: Reach) -> Iterator[tuple[bool, Path, list[Box]]]:
+        """Yield what only `more` has. A possible packet is left out if it is also a certain difference."""
+        certain: Traffic = defaultdict(list)
+        for path, boxes in more.certain.items():
+            certain[path] = self._subtract_boxes(boxes, less.certain[path])
+            yield True, path, certain[path]
+        for path, boxes in more.possible.items():
+            yield False, path, self._subtract_boxes(boxes, less.possible[path] + certain[path])
+
+    def _subtract_boxes(self, boxes: list[Box], holes: list[Box]) -> list[Box]:
+        equal = set(holes)
+        return merge(subtract(dict.fromkeys(box for box in boxes if box not in equal), holes, self._work))
+
+    def _mark_implied(self, found: Difference, direct: Iterable[Box]) -> Iterator[Difference]:
+        """Split a difference into the services that also pass between the primary addresses, and the rest."""
+        if found.path.is_relayed and not found.is_certain and not found.sender.group.may_send_otherwise:
+            yield found._replace(is_implied=True)
+            return
+        if not _is_side_way(found):
+            yield found
+            return
+
+        def between_stations(box: Box, some: Ranges) -> Box:
+            return Box(
+                found.sender.group.users_of(box.sources), found.receiver.group.users_of(box.targets), some
+            )
+
+        sent = found.box.services
+        holes = (between_stations(box, in_both_versions(box.services)) for box in direct)
+        remaining = subtract([between_stations(found.box, _received(found))], holes, self._work)
+        own = Ranges.union(box.services for box in remaining)
+        if found.path.inside_port:
+            own = sent & whole_protocols(own)
+        for some, is_implied in ((own, False), (sent - own, True)):
+            if some:
+                yield found._replace(box=found.box._replace(services=some), is_implied=is_implied)
+
+
+def _is_side_way(found: Difference) -> bool:
+    ports = (found.sender.group.port, found.receiver.group.port)
+    if found.path.kind is AddressKind.PRIMARY:
+        is_detour = found.path.is_inbound or found.path.is_relayed
+        return is_detour and not any(port.is_uplink for port in ports)
+    # An endpoint that is a next hop has other addresses because it forwards the packets of other systems.
+    forwards = any(port.hops and not port.is_uplink for port in ports)
+    return found.path.kind is not AddressKind.OTHER or not forwards
+
+
+def _received(found: Difference) -> Ranges:
+    sent = found.box.services
+    if not found.path.inside_port:
+        return sent
+    return whole_protocols(sent) & services(Packet.of(sent.edges[0]).protocol, [found.path.inside_port])
+
+
+def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator[Box]:
+    """Leave out that future VMs 'with some address' change, where another box names their addresses."""
+
+    def is_vague(box: Box) -> bool:
+        sides = ((sender, box.sources), (receiver, box.targets))
+        return any(group.is_future and places == group.everyone for group, places in sides)
+
+    precise = [box for box in boxes if not is_vague(box)]
+    yield from precise
+    named = Ranges.union(box.services for box in precise)
+    for box in filter(is_vague, boxes):
+        if rest := box.services - named:
+            yield box._replace(services=rest)
+
+
+def _find_areas(group: Group) -> frozenset[str]:
+    """Return the networks of a group, and those that its router joins them to."""
+    areas = set[str]()
+    for role in group.roles:
+        topology = role.site.topology
+        areas.add(role.port.network)
+        if router := topology.routers.get(router_of(topology).get(role.port.network, "")):
+            areas.update(router.networks, filter(None, [router.outside]))
+    return frozenset(areas)
+
+
+def _find_inside(topology: Topology, outer: str, areas: frozenset[str]) -> Ranges:
+    """Return the addresses that belong to the topology, as seen from the uplinks of the network `outer`."""
+    networks = topology.networks
+    outsides = {router.outside for router in topology.routers.values()}
+    inner = (networks[name].subnets for name in areas & networks.keys() - outsides - {outer})
+    own = subnets(networks[outer].subnets) if outer in networks else NOTHING
+    declared = declared_addresses(topology).get(outer, NOTHING)
+    return subnets(chain.from_iterable(inner)) | declared | (exit_only_addresses(topology) - own)

@@ -1,0 +1,48 @@
+"""Compare the traffic that rules with the peer `dns` allow to each name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.services import FILTERED
+from vswitchctl.planning.traffic.groups import Group, Role
+from vswitchctl.topology.queries.dns_names import names_by_acl
+
+
+class NameDifference(NamedTuple):
+    gained: bool
+    group: Group
+    name: str
+    services: Ranges
+
+
+def list_name_differences(groups: Iterable[Group]) -> Iterator[NameDifference]:
+    for group in groups:
+        if not group.may_send_otherwise:
+            continue
+        for name in sorted(_list_names(group)):
+            before, named_before = _find_allowed(group.before, name)
+            after, named_after = _find_allowed(group.after, name)
+            for gained, changed in ((True, after - before), (False, before - after)):
+                if services := changed & (named_before | named_after):
+                    yield NameDifference(gained, group, name, services)
+
+
+def _list_names(group: Group) -> set[str]:
+    names = set[str]()
+    for role in group.roles:
+        for acl in role.stations[0].acls:
+            names.update(names_by_acl(role.site.topology).get(acl, ()))
+    return names
+
+
+def _find_allowed(role: Role | None, name: str) -> tuple[Ranges, Ranges]:
+    """Return the services that pass to a name, and those of them that pass only because of the name."""
+    if role is None:
+        return NOTHING, NOTHING
+    role.site.work.spend()
+    rules = role.sender.party.filter
+    allowed = rules.verdicts(role.site.policy.name_bits(name)).allowed & FILTERED
+    return allowed, allowed - rules.verdicts(0).allowed

@@ -1,0 +1,109 @@
+"""Report the traffic of a plan in detail: with its counts, its reasons and its paths through NAT."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from typing import Final
+
+from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS
+from vswitchctl.diagnostics.verification.assertions.outcome import Cause
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
+from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION
+from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.plan import ImpactLine, ImpactView, OutsideView
+from vswitchctl.planning.traffic.difference import Difference
+from vswitchctl.planning.traffic.groups import FIRST_STATION, Role
+from vswitchctl.planning.traffic.lines import Line
+from vswitchctl.planning.traffic.reach import find_path, list_ways
+from vswitchctl.planning.traffic.reasons import explain
+from vswitchctl.planning.traffic.summary import TrafficSummary
+from vswitchctl.planning.traffic.words import describe_range, describe_services, list_services
+
+MAX_LINES: Final = 20
+
+
+def with_traffic(view: ImpactView, summary: TrafficSummary, old: Stored | None, new: Stored) -> ImpactView:
+    """Add the traffic to the impact on the hosts."""
+    kinds = [(line, _list_kinds(line)) for line in summary.lines]
+    lines = tuple(_describe_line(line, words, old or new, new) for line, words in kinds[:MAX_LINES])
+    return view.model_copy(
+        update={
+            "gained": sum(line.change.pairs * len(words) for line, words in kinds if line.change.gained),
+            "lost": sum(line.change.pairs * len(words) for line, words in kinds if not line.change.gained),
+            "ending": sum(line.ending * len(words) for line, words in kinds),
+            "lines": lines,
+            "more": len(kinds) - len(lines),
+            "complete": summary.is_complete,
+            "outside_gained": _list_outside((one for one in summary.differences if one.gained), new),
+            "outside_lost": _list_outside((one for one in summary.differences if not one.gained), old or new),
+        }
+    )
+
+
+def _list_kinds(line: Line) -> tuple[str, ...]:
+    kinds = []
+    for version in VERSIONS:
+        kinds += [f"{item}{line.way} (IPv{version})" for item in list_services(line.services, version)]
+    return tuple(kinds) or (line.change.traffic,)
+
+
+def _describe_line(line: Line, kinds: tuple[str, ...], old: Stored, new: Stored) -> ImpactLine:
+    before = explain(line, after=False)
+    after = explain(line, after=True)
+    return ImpactLine(
+        **line.change.model_dump(exclude={"traffic"}),
+        traffic=kinds,
+        reason=after.text,
+        line=after.line(new.sources),
+        before=before.text,
+        before_line=before.line(old.sources),
+        ends_connections=bool(line.ending),
+    )
+
+
+def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[OutsideView, ...]:
+    outsides = {router.outside for router in stored.topology.routers.values()}
+    index_ways = cache(_index_ways)
+    views: list[OutsideView] = []
+    for found in differences:
+        sender = found.sender.group
+        receiver = found.receiver.group
+        outer = sender if sender.port.is_uplink else receiver
+        is_outside = outer.port.is_uplink and outer.port.network in outsides
+        if not is_outside or not found.is_certain or not (sender.is_endpoint or receiver.is_endpoint):
+            continue
+        a = sender.roles[-1 if found.gained else 0]
+        b = receiver.roles[-1 if found.gained else 0]
+        for way in index_ways(a, b).get(found.path.nat_address, ()):
+            if way.services & found.box.services:
+                views += _describe_outside(found, b if outer is sender else a, way, stored)
+                break
+    return tuple(dict.fromkeys(views))
+
+
+def _index_ways(a: Role, b: Role) -> Mapping[Ranges, list[Way]]:
+    """Return the ways through a router by their NAT addresses."""
+    ways = defaultdict[Ranges, list[Way]](list)
+    for way in list_ways(a, b):
+        if way.entity:
+            ways[find_path(a, way).nat_address].append(way)
+    return ways
+
+
+def _describe_outside(found: Difference, inner: Role, way: Way, stored: Stored) -> Iterator[OutsideView]:
+    incoming = found.sender.group.port.is_uplink
+    is_forward = bool(way.targets) and way.services != OF_VERSION[4]
+    numbers = found.box.targets if incoming else found.box.sources
+    for start, stop in numbers.pairs():
+        for index in range(start - FIRST_STATION, stop - FIRST_STATION):
+            yield OutsideView(
+                incoming=incoming,
+                endpoint=inner.stations[index].name,
+                address=describe_range(found.path.nat_address or inner.primary_of(index) & VERSIONS[6]),
+                service=describe_services(found.box.services, [4]) if is_forward else "",
+                through_host=found.path.through_host,
+                line=Cause("", way.entity).line(stored.sources),
+            )

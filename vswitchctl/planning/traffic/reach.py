@@ -1,0 +1,143 @@
+"""Find the traffic from one group to another in one version of the topology."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import product
+from typing import Final, NamedTuple
+
+from vswitchctl.diagnostics.verification.assertions.boxes import Box
+from vswitchctl.diagnostics.verification.assertions.connections import connections, is_linked, usable_parts
+from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
+from vswitchctl.diagnostics.verification.assertions.passages import passages
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, EVERY_SERVICE, FILTERED
+from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.planning.traffic.groups import AddressKind, Group, Role
+
+NON_IP: Final = Ranges.one(EVERY_SERVICE.edges[-1] + 1)
+"""The service of the frames that carry neither IP nor ARP. Any rule drops them."""
+
+
+class Path(NamedTuple):
+    """What distinguishes packets between the same places.
+
+    - `nat_address` has the outside addresses of the receiver if `is_inbound`, and else those of the sender.
+    - `inside_port` is the port to which a forward translates the packets, or 0.
+    - `is_relayed` is true if the packets leave the topology and enter it again.
+    """
+
+    kind: AddressKind = AddressKind.PRIMARY
+    nat_address: Ranges = NOTHING
+    is_inbound: bool = False
+    inside_port: int = 0
+    through_host: bool = False
+    is_relayed: bool = False
+
+
+Traffic = defaultdict[Path, list[Box]]
+"""The boxes have places, and the services as they are sent."""
+
+
+class Reach(NamedTuple):
+    """The connections that certainly work, and the packets that may arrive, which include them."""
+
+    certain: Traffic
+    possible: Traffic
+
+
+class Side(NamedTuple):
+    """A group as one side of a pair. `hidden` has the addresses that do not count as outside there."""
+
+    group: Group
+    hidden: Ranges
+
+
+def list_ways(a: Role, b: Role) -> Iterator[Way]:
+    """Yield the ways between two roles. The outside needs no relay, because it is behind every uplink."""
+    ways = a.site.ways
+    find = ways.inside if a.port.is_uplink or b.port.is_uplink else ways.between
+    has_known_links = all(role.is_attached and not role.stations[0].is_stand_in for role in (a, b))
+    for way in find(a.sender.party.terminal, b.receiver.party.terminal):
+        if way.entity or not has_known_links or is_linked(a.site, a.sender, b.receiver, way):
+            yield way
+
+
+def find_path(a: Role, way: Way) -> Path:
+    if way.targets:
+        return Path(
+            nat_address=NOTHING if way.is_relayed and way.is_on_host else way.destinations,
+            is_inbound=True,
+            inside_port=way.port,
+            through_host=way.is_on_host,
+            is_relayed=way.is_relayed,
+        )
+    if way.is_relayed or not way.entity:
+        return Path(is_relayed=way.is_relayed)
+    topology = a.site.topology
+    is_masqueraded = not (way.seen or way.sources) - exit_only_addresses(topology)
+    is_leaving = len(way.networks) == 1 and way.returns is None
+    return Path(nat_address=way.seen or NOTHING, through_host=is_leaving and is_masqueraded)
+
+
+def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> Reach:
+    """Return the traffic between the roles that two groups have in the same version."""
+    reach = Reach(defaultdict(list), defaultdict(list))
+    if a is None or b is None or not b.admitted_sources & a.possible_sources:
+        return reach
+    services = FILTERED if a.port.serves_dhcp else _WITHOUT_DHCP_REPLIES
+    for whole in list_ways(a, b):
+        a.site.work.spend(4)
+        way = whole._replace(services=whole.services & services)
+        if not way.services:
+            continue
+        path = find_path(a, way)
+        found = (_list_certain(a, b, way), _list_possible(a, b, way))
+        for traffic, boxes in zip(reach, found, strict=True):
+            for box in boxes:
+                a.site.work.spend(2)
+                sources = sender.group.places(a, box.sources, sender.hidden)
+                targets = receiver.group.places(b, box.targets, receiver.hidden)
+                for (first, senders), (second, receivers) in product(sources, targets):
+                    if first is not AddressKind.MULTICAST:  # No receiver accepts such a source.
+                        placed = Box(senders, receivers, box.services)
+                        _add(traffic, path._replace(kind=max(first, second)), way, placed)
+        if (
+            not way.entity
+            and sender.group.is_endpoint
+            and receiver.group.is_endpoint
+            and _passes_frames(a, b)
+        ):
+            reach.certain[Path()].append(Box(sender.group.everyone, receiver.group.everyone, NON_IP))
+    return reach
+
+
+_WITHOUT_DHCP_REPLIES: Final = FILTERED - DHCP_REPLIES
+
+
+def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
+    """Add a box. A port that a forward translates to itself counts as untranslated."""
+    kept = box.services & way.after_nat(way.services)
+    if kept:
+        traffic[path._replace(inside_port=0)].append(box._replace(services=kept))
+    if translated := box.services - kept:
+        traffic[path].append(box._replace(services=translated))
+
+
+def _list_certain(a: Role, b: Role, way: Way) -> Iterator[Box]:
+    if way.is_certain:
+        wanted = Box(a.primary, b.primary, way.after_nat(way.services))
+        for part in usable_parts(a.site, a.sender, b.receiver, way, wanted):
+            yield from connections(a.site, a.sender, b.receiver, part)
+
+
+def _list_possible(a: Role, b: Role, way: Way) -> Iterator[Box]:
+    for out, into, services in passages(a.site, a.sender.party, b.receiver.party, way):
+        if not out.bits & a.site.policy.dns_bits:  # `dns_names` compares what a lookup opens.
+            yield Box(way.sources if way.seen else into.addresses, way.targets or out.addresses, services)
+
+
+def _passes_frames(a: Role, b: Role) -> bool:
+    has_rules = a.sender.party.filter.entries or b.receiver.party.filter.entries
+    return a.is_attached and b.is_attached and not has_rules

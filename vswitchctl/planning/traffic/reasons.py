@@ -1,0 +1,109 @@
+"""Explain why the example of a line passes in one version of the topology, and not in the other."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.diagnostics.verification.assertions.connections import denial, denials
+from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
+from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources, passages
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, Packet, choose_service
+from vswitchctl.diagnostics.verification.assertions.stations import Station
+from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.planning.traffic.difference import Difference
+from vswitchctl.planning.traffic.dns_names import NameDifference
+from vswitchctl.planning.traffic.groups import AddressKind, Role
+from vswitchctl.planning.traffic.lines import Line
+from vswitchctl.planning.traffic.reach import NON_IP, find_path, list_ways
+
+_UNFILTERED = Cause("no ACL filters the packet")
+
+
+def explain(line: Line, *, after: bool) -> Cause:
+    """Return the reason for the fate of the line's example before or after the change."""
+    found = line.example
+    groups = (
+        [found.group] if isinstance(found, NameDifference) else [found.sender.group, found.receiver.group]
+    )
+    roles = []
+    for group, station in zip(groups, line.stations, strict=True):
+        role = group.after if after else group.before
+        if role is None and group.port.is_uplink:
+            return Cause(f"network '{group.port.network}' has no uplink")
+        if role is None:
+            return Cause(f"{station.name} does not exist")
+        roles.append(role.only(group.stations.index(station)))
+    passes = found.gained == after
+    if isinstance(found, NameDifference):
+        return _explain_name(found, roles[0], passes=passes)
+    return _explain_packet(found, line.stations, roles[0], roles[1], passes=passes)
+
+
+def _explain_packet(found: Difference, pair: tuple[Station, ...], a: Role, b: Role, *, passes: bool) -> Cause:
+    if found.box.services == NON_IP:
+        return _UNFILTERED if passes else Cause("an ACL or a missing link stops frames that carry no IP")
+    if not found.box.services - DHCP_REPLIES and not a.port.serves_dhcp:
+        return Cause("port security allows only a DHCP server to send the packet", pair[0].entity)
+    ways = list(_list_example_ways(found, a, b))
+    if not ways and found.path.kind is AddressKind.OTHER:
+        return Cause("the two sides can use no such address")
+    causes = _list_permissions(ways, a, b) if passes else _list_denials(ways, pair, a, b)
+    return next(causes, Cause("no link, route or NAT carries both the packet and its reply"))
+
+
+def _explain_name(found: NameDifference, role: Role, *, passes: bool) -> Cause:
+    rules = role.sender.party.filter
+    bits = role.site.policy.name_bits(found.name)
+    service = Ranges.one(choose_service(found.services))
+    if not passes:
+        return denial(rules, bits, service, role.stations[0], "the packet")
+    entry = rules.deciding_entry(bits, service)
+    return _UNFILTERED if entry is None else rule_cause(entry)
+
+
+def _list_example_ways(found: Difference, a: Role, b: Role) -> Iterator[Way]:
+    """Yield the ways of the example, each narrowed to its packet."""
+    service = choose_service(found.box.services - NON_IP)
+    version = VERSIONS[Packet.of(service).version]
+    source = _find_address(a, found.box.sources) & version
+    target = _find_address(b, found.box.targets) & version
+    for whole in list_ways(a, b):
+        path = find_path(a, whole)
+        inside_port = found.path.inside_port or Packet.of(service).port
+        if path.nat_address != found.path.nat_address or path.inside_port not in (0, inside_port):
+            continue
+        way = whole._replace(sources=whole.sources & source, services=whole.services & Ranges.one(service))
+        if whole.targets:
+            way = way._replace(targets=whole.targets & target)
+        else:
+            way = way._replace(destinations=whole.destinations & target)
+        if way.sources and way.services and way.destinations and way.targets != NOTHING:
+            yield way
+
+
+def _find_address(role: Role, places: Ranges) -> Ranges:
+    addresses = places & EVERY_ADDRESS
+    if not addresses:
+        return role.primary
+    by_version = filter(None, (addresses & version for version in VERSIONS.values()))
+    return Ranges.union(Ranges.one(some.edges[0]) for some in by_version)
+
+
+def _list_permissions(ways: list[Way], a: Role, b: Role) -> Iterator[Cause]:
+    sender = a.sender.party
+    receiver = b.receiver.party
+    for way in ways:
+        for out, into, services in passages(a.site, sender, receiver, way):
+            inbound = receiver.filter.deciding_entry(into.bits, way.after_nat(services))
+            entry = inbound or sender.filter.deciding_entry(out.bits, services)
+            yield _UNFILTERED if entry is None else rule_cause(entry)
+
+
+def _list_denials(ways: list[Way], pair: tuple[Station, ...], a: Role, b: Role) -> Iterator[Cause]:
+    for way in ways:
+        for remote in as_destinations(a.site, b.receiver.party, way):
+            yield from denials(a.sender, pair[0], remote, way.services)
+        for remote in as_sources(a.site, a.sender.party, way):
+            yield from denials(b.receiver, pair[1], remote, way.after_nat(way.services))
