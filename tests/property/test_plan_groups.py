@@ -1,0 +1,55 @@
+"""A plan skips the pairs of groups that a change cannot affect, and finds the same as without that."""
+
+from __future__ import annotations
+
+import copy
+from itertools import pairwise
+
+import pytest
+
+from tests.support.assertions.generator import Generator as VmGenerator
+from tests.support.differential.generator import Generator, is_valid, load
+from vswitchctl.diagnostics.verification.assertions.work import Work
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.traffic.difference import Comparison, Difference
+
+
+def list_differences(old: Topology, new: Topology, *, compares_all: bool) -> set[tuple]:
+    comparison = Comparison(old, new, Work(10**9))
+    for group in comparison.groups if compares_all else ():
+        group.may_send_otherwise = True
+    return set(map(describe, comparison.list_differences()))
+
+
+def describe(found: Difference) -> tuple:
+    names = (side.group.stations[0].name for side in (found.sender, found.receiver))
+    return found.gained, found.is_certain, *names, found.path, found.box
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_no_skipped_pair_changes_with_rules_routes_nat_or_links(seed):
+    generator = Generator(seed)
+    versions = []
+    for _ in range(8):
+        generator.change()
+        versions.append(load(generator.document))
+    for old, new in pairwise(versions):
+        assert list_differences(old, new, compares_all=False) == list_differences(old, new, compares_all=True)
+
+
+def test_no_skipped_pair_changes_with_port_groups_named_vms_or_port_security():
+    """Each change replaces one entry of a section by that of another topology with the same names."""
+    compared = 0
+    for seed in range(60):
+        generator = VmGenerator(seed)
+        old = generator.document()
+        other = generator.document()
+        section = generator.random.choice(["networks", "routers", "groups", "acls", "nodes"])
+        name = generator.random.choice(sorted(old[section].keys() & other[section].keys()))
+        new = copy.deepcopy(old)
+        new[section][name] = other[section][name]
+        if all(map(is_valid, (old, new))):
+            found = list_differences(load(old), load(new), compares_all=False)
+            assert found == list_differences(load(old), load(new), compares_all=True), seed
+            compared += bool(found)
+    assert compared > 20
