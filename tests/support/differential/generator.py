@@ -20,6 +20,7 @@ PORTS = range(20, 25)
 PORT_RANGES = (21, 22, 23, "21-22", "22-23", "21-23")
 CLIENTS = ("192.0.2.127", "192.0.2.128", "2001:db8:ffff::5")
 HOST_ADDRESS = "203.0.113.10"
+HOST_IPV6_ADDRESS = "2001:db8:d::10"
 LAN_NEIGHBOUR = "192.168.7.200"
 
 
@@ -245,10 +246,10 @@ _WEIGHTS = {
     "add_rule": 4,
     "remove_rule": 3,
     "replace_rule": 3,
-    "attach": 2,
-    "floating": 3,
-    "forward": 3,
-    "router_route": 3,
+    "attach": 3,
+    "floating": 5,
+    "forward": 4,
+    "router_route": 4,
     "endpoint_route": 2,
     "link": 2,
 }

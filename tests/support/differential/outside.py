@@ -6,7 +6,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from tests.support.commands import run
-from tests.support.differential.generator import CLIENTS, HOST_ADDRESS, LAN_NEIGHBOUR, THROUGH_HOST, WANS
+from tests.support.differential.generator import (
+    CLIENTS,
+    HOST_ADDRESS,
+    HOST_IPV6_ADDRESS,
+    LAN_NEIGHBOUR,
+    THROUGH_HOST,
+    WANS,
+)
 
 OUTSIDE = "isp"
 
@@ -17,7 +24,7 @@ _LINKS = ("wan0", "wan1", "lan", "host")
 
 _HOST_SETUP = f"""
 ip address add {HOST_ADDRESS}/24 dev to-host
-ip address add 2001:db8:d::10/64 dev to-host nodad
+ip address add {HOST_IPV6_ADDRESS}/64 dev to-host nodad
 ip route add default via 203.0.113.1
 ip route add ::/0 via 2001:db8:d::1
 """
@@ -45,7 +52,7 @@ def _list_outside_commands() -> Iterator[str]:
     yield "ip address add 203.0.113.1/24 dev host"
     yield "ip address add 2001:db8:d::1/64 dev host"
     yield f"ip route add {THROUGH_HOST.ipv4}.0/24 via {HOST_ADDRESS}"
-    yield f"ip route add {THROUGH_HOST.ipv6}::/48 via 2001:db8:d::10"
+    yield f"ip route add {THROUGH_HOST.ipv6}::/48 via {HOST_IPV6_ADDRESS}"
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from tests.support.differential.generator import HOST_ADDRESS, Document, load
+from tests.support.differential.generator import HOST_ADDRESS, HOST_IPV6_ADDRESS, Document, load
 from tests.support.differential.outside import OUTSIDE
 from tests.support.differential.packets import Fate, Fates, Packet, Place, is_ipv6, list_packets, list_places
 from tests.support.differential.plan_lines import list_changed_fates
@@ -33,7 +33,7 @@ def judge_plan_sets(
         changes.update(_list_claims(found, list_places(new), packets, protocol))
     real = {_change(gained, packet, fate) for gained, packet, fate in list_changed_fates(before, after)}
     for change in real | certain:
-        is_possible = change in possible or _leaves_for_host(summary.differences, change, protocol)
+        is_possible = change in possible or _needs_host_address(summary.differences, new, change, protocol)
         if is_possible and change not in certain:
             tally.leave_undecided("plan")
         else:
@@ -42,16 +42,41 @@ def judge_plan_sets(
     tally.counts["plan answers"] += len(packets - {packet for _, packet, _, _ in real | certain})
 
 
-def _leaves_for_host(differences: Sequence[Difference], change: Change, protocol: str) -> bool:
-    """The file lacks the address of the exit host, so the plan may count it among the outside addresses."""
-    gained, packet, _, _ = change
-    return packet.destination == HOST_ADDRESS and any(
-        found.gained == gained
-        and _contains(found.sender.group, found.box.sources, packet.source)
-        and _contains(found.receiver.group, found.box.targets, Place(OUTSIDE, HOST_ADDRESS))
-        and _service(packet, protocol) & found.box.services
-        for found in differences
-    )
+def _needs_host_address(
+    differences: Sequence[Difference], document: Document, change: Change, protocol: str
+) -> bool:
+    """Check for the part of a path that leads to the exit host's address, or comes from that address.
+
+    The file lacks this address, so the plan counts it among those of the outside.
+    """
+    gained, packet, receiver, _ = change
+    host = Place(OUTSIDE, HOST_IPV6_ADDRESS if is_ipv6(packet.destination) else HOST_ADDRESS)
+    for found in differences:
+        if found.gained != gained or not _service(packet, protocol) & found.box.services:
+            continue
+        if packet.destination == host.address and _joins(found, packet.source, host):
+            return True
+        is_relayed = packet.source.namespace != OUTSIDE and _leaves_by_exit_host(document, packet, receiver)
+        if is_relayed and _joins(found, host, receiver) and _leads_to(found, packet, receiver):
+            return True
+    return False
+
+
+def _leaves_by_exit_host(document: Document, packet: Packet, receiver: Place) -> bool:
+    """Check whether the sender's router is behind the host, and the receiver is not."""
+
+    def is_behind_host(place: Place) -> bool:
+        network = document["nodes"][place.namespace]["interfaces"]["eth0"]["network"]
+        return any(
+            network in one["networks"] and "through_host" in one for one in document["routers"].values()
+        )
+
+    return receiver.namespace != OUTSIDE and is_behind_host(packet.source) and not is_behind_host(receiver)
+
+
+def _joins(found: Difference, source: Place, target: Place) -> bool:
+    has_source = _contains(found.sender.group, found.box.sources, source)
+    return has_source and _contains(found.receiver.group, found.box.targets, target)
 
 
 def _change(gained: bool, packet: Packet, fate: Fate) -> Change:

@@ -233,6 +233,13 @@ def test_a_longer_route_diverts_the_packets_for_a_floating_ip():
     ]
 
 
+def test_a_route_also_diverts_a_connection_through_an_outside_router():
+    text = replaced(TENANTS, (DENY, ""), *SEPARATE_WANS)
+    route = "routes: [{to: 192.0.2.0/24, via: 10.1.0.12}], "
+    lines = traffic(text, ("  a: {kind: namespace, ", f"  a: {{kind: namespace, {route}"))
+    assert "lost all traffic: a:eth0 → b:eth0, NAT address 192.0.2.9, not certain" in lines
+
+
 def test_a_side_way_is_listed_if_nothing_else_changes():
     deny = "{direction: out, action: deny, to: 198.51.100.11/32}, {direction: out, action: allow}"
     text = replaced(SITE, ("ports: 80}", f"ports: 80}}, {deny}"))

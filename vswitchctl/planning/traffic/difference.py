@@ -102,13 +102,13 @@ class Comparison:
                     yield from self._mark_implied(found, direct)
 
     def _subtract(self, more: Reach, less: Reach) -> Iterator[tuple[bool, Path, list[Box]]]:
-        """Yield what only `more` has. A possible packet is left out if it is also a certain difference."""
-        certain: Traffic = defaultdict(list)
-        for path, boxes in more.certain.items():
-            certain[path] = self._subtract_boxes(boxes, less.certain[path])
-            yield True, path, certain[path]
-        for path, boxes in more.possible.items():
-            yield False, path, self._subtract_boxes(boxes, less.possible[path] + certain[path])
+        """Yield what only `more` has, from the certain to the possible, and each packet only once."""
+        found: Traffic = defaultdict(list)
+        for own, other in zip(more, less, strict=True):
+            for path, boxes in own.items():
+                remaining = self._subtract_boxes(boxes, other[path] + found[path])
+                found[path] += remaining
+                yield own is more.certain, path, remaining
 
     def _subtract_boxes(self, boxes: list[Box], holes: list[Box]) -> list[Box]:
         equal = set(holes)

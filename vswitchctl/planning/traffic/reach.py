@@ -41,9 +41,10 @@ Traffic = defaultdict[Path, list[Box]]
 
 
 class Reach(NamedTuple):
-    """The connections that certainly work, and the packets that may arrive, which include them."""
+    """The connections that work certainly, or if the outside relays them, and all packets that may arrive."""
 
     certain: Traffic
+    relayed: Traffic
     possible: Traffic
 
 
@@ -83,7 +84,7 @@ def find_path(a: Role, way: Way) -> Path:
 
 def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> Reach:
     """Return the traffic between the roles that two groups have in the same version."""
-    reach = Reach(defaultdict(list), defaultdict(list))
+    reach = Reach(defaultdict(list), defaultdict(list), defaultdict(list))
     if a is None or b is None or not b.admitted_sources & a.possible_sources:
         return reach
     services = FILTERED if a.port.serves_dhcp else _WITHOUT_DHCP_REPLIES
@@ -93,7 +94,11 @@ def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> 
         if not way.services:
             continue
         path = find_path(a, way)
-        found = (_list_certain(a, b, way), _list_possible(a, b, way))
+        found = (
+            _list_connections(a, b, way) if way.is_certain else (),
+            _list_connections(a, b, way) if way.is_relayed and not way.is_certain else (),
+            _list_possible(a, b, way),
+        )
         for traffic, boxes in zip(reach, found, strict=True):
             for box in boxes:
                 a.site.work.spend(2)
@@ -125,11 +130,10 @@ def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
         traffic[path].append(box._replace(services=translated))
 
 
-def _list_certain(a: Role, b: Role, way: Way) -> Iterator[Box]:
-    if way.is_certain:
-        wanted = Box(a.primary, b.primary, way.after_nat(way.services))
-        for part in usable_parts(a.site, a.sender, b.receiver, way, wanted):
-            yield from connections(a.site, a.sender, b.receiver, part)
+def _list_connections(a: Role, b: Role, way: Way) -> Iterator[Box]:
+    wanted = Box(a.primary, b.primary, way.after_nat(way.services))
+    for part in usable_parts(a.site, a.sender, b.receiver, way, wanted):
+        yield from connections(a.site, a.sender, b.receiver, part)
 
 
 def _list_possible(a: Role, b: Role, way: Way) -> Iterator[Box]:

@@ -75,6 +75,8 @@ def _narrowed(site: Site, a: End, b: End, way: Way, box: Box) -> Way:
     sources = way.sources & box.sources
     if way.seen is None:
         sources &= answered
+    elif way.seen & answered and way.pool is None and not way.is_certain:
+        way = way._replace(seen=way.seen & answered)  # The exit host may have any of these addresses.
     elif way.seen - answered:
         sources = NOTHING
     return way._replace(
