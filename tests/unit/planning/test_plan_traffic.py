@@ -224,6 +224,13 @@ def test_always_follows_the_own_exit_host_but_not_an_outside_router(edits, statu
     assert outcome.status == status
 
 
+def test_always_does_not_let_the_outside_enter_by_the_exit_of_another_router():
+    text = replaced(TENANTS, ("floating:", "routes: {to: 8.8.8.0/24, via: 10.2.0.11}, floating:"))
+    expect = "expect: {always: [{from: 8.8.8.8, to: {tenant: blue}, protocol: tcp, ports: 22}]}\n"
+    (outcome,) = decide_assertions(stored(text + expect).topology).values()
+    assert outcome.status == "broken"
+
+
 def test_a_longer_route_diverts_the_packets_for_a_floating_ip():
     text = replaced(TENANTS, (DENY, ""))
     route = "routes: [{to: 192.0.2.0/24, via: 10.1.0.12}], "

@@ -73,14 +73,16 @@ def _narrowed(site: Site, a: End, b: End, way: Way, box: Box) -> Way:
 
     answered = sent_by(b) & (EVERY_ADDRESS if way.returns is None else way.returns)
     sources = way.sources & box.sources
-    if way.seen is None:
+    seen = way.seen
+    if seen is None:
         sources &= answered
-    elif way.seen & answered and way.pool is None and not way.is_certain:
-        way = way._replace(seen=way.seen & answered)  # The exit host may have any of these addresses.
-    elif way.seen - answered:
+    elif seen & answered and way.pool is None and not way.is_certain:
+        seen &= answered  # The exit host may have any of these addresses.
+    elif seen - answered:
         sources = NOTHING
     return way._replace(
         sources=sources,
+        seen=seen,
         destinations=way.destinations & sent_by(a) & (EVERY_ADDRESS if way.targets else box.targets),
         targets=way.targets and way.targets & box.targets,
         services=way.before_nat(box.services),

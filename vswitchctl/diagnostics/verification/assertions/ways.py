@@ -325,12 +325,12 @@ class Ways:
             outer = self._through_exit_hosts(sent, lan, network, is_on_host=inner.is_on_host)
             # The file lacks the address of the exit host, so any destination may be that address.
             destinations = sent.destinations if inner.is_on_host else inner.destinations
-            is_certain = self._has_one_exit_host(lan.network, network) and not inner.is_on_host
+            is_forwarded = leg.router is not None and self._has_one_exit_host(lan.network, network)
             for way in _joined(outer, inner._replace(destinations=destinations)):
                 yield way._replace(
                     entity=way.entity or sent.entity,
                     outer_networks=(lan.network, network),
-                    is_certain=is_certain and way.is_certain,
+                    is_certain=is_forwarded and way.is_certain and not inner.is_on_host,
                 )
 
     def _has_one_exit_host(self, left: str, entered: str) -> bool:
