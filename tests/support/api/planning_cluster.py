@@ -16,6 +16,7 @@ from anyio import CapacityLimiter
 from fastapi import FastAPI
 from starlette.types import Receive, Scope, Send
 
+from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.samples.prepared import basis_of
 from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
@@ -37,6 +38,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.views.tokens import Caller, Role
 from vswitchctl.pipeline.app import load_apps
+from vswitchctl.pki.tokens import TokenService
 from vswitchctl.planning.plan import Planner
 from vswitchctl.reconcile.device_diff import WiringPlanner
 from vswitchctl.reconcile.diff import diff_flows
@@ -62,6 +64,7 @@ class PlanningHost:
         self._cluster = cluster
         self._app = FastAPI(routes=list(ROUTES))
         self._app.state.host = self._app.state.peers = self
+        self._app.state.tokens = TokenService(MemoryTokens())
         self._calls = calls_of(self._app)
         problems.install(self._app)
 
