@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import asdict
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from vswitchctl.diagnostics.flows.names import HostNames
@@ -123,6 +124,12 @@ class ConnectionService:
         If the query selects whole conntrack zones, flush these zones. Otherwise, delete each connection
         individually.
         """
+        for name, value in asdict(query).items():
+            if value == "":
+                raise UserError(
+                    f"the filter '{name}' is empty, so it would select every connection",
+                    "give it a value, or leave it out",
+                )
         if query.everything:
             raise UserError(
                 "cannot flush all connections of all topologies at once",

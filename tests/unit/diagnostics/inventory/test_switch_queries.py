@@ -151,6 +151,15 @@ def test_a_zone_is_flushed_whole_where_all_of_it_is_meant_and_else_one_by_one(co
         switch.service.flush(ConnectionQuery())
 
 
+@pytest.mark.parametrize("name", ["tenant", "network", "interface", "protocol", "address", "state"])
+@pytest.mark.parametrize("others", [{}, {"port": 80}])
+def test_an_empty_filter_flushes_nothing(compiled: Compiled, name: str, others: dict[str, int]) -> None:
+    switch = Switch(compiled[0])
+    with pytest.raises(UserError, match=f"the filter '{name}' is empty"):
+        switch.service.flush(ConnectionQuery(**{name: ""}, **others))
+    assert switch.flushed == []
+
+
 def learned(names: HostNames, mac: int, network: str, port: int) -> CountedFlow:
     """As a switch tells of what it learned."""
     one = flow(
