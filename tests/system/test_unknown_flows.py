@@ -102,7 +102,9 @@ def test_the_action_normal_is_admitted_by_verify_trace_and_status(apart: Stack) 
     (problem,) = apart.get("/status")["problems"]
     assert problem["entity"] == "nodes/br0" and "1 flow from other programs" in problem["reason"]
 
-    apart.ofctl("--strict", "del-flows", "br0", "priority=65001")
+    remedy = problem["remedy"].partition("ovs-ofctl ")[2].replace("COOKIE", "0")
+    assert remedy == "del-flows br0 cookie=0/-1"
+    apart.ofctl(*remedy.split())
     until(lambda: apart.get("/status")["healthy"], "status is clear again")
     assert "tenant isolation holds" in apart.cli("verify", "apart")
 

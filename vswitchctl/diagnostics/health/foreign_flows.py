@@ -29,6 +29,6 @@ def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[HealthView]:
 
 def foreign_flow_remedy(bridge: str, host: str) -> str:
     return (
-        f"Run 'vswitchctl flows {bridge} --host {host}', and delete the flows that belong to no topology "
-        "with 'ovs-ofctl del-flows'."
+        f"Find the cookie of the flows that belong to no topology: vswitchctl flows {bridge} --host {host}. "
+        f"Then delete only those flows on that host: ovs-ofctl del-flows {bridge} cookie=COOKIE/-1"
     )
