@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from scripts.runner.batches import Pool
-from scripts.runner.budget import cost, earlier_failures, run_within_budget
+from scripts.runner.budget import earlier_failures, run_within_budget
 from scripts.runner.record import Record, default_directory
 from scripts.runner.trees import tree_id, working_tree
 from scripts.runner.units import ROOT, SCRIPTS, TIERS, Unit, command_for
@@ -105,7 +105,7 @@ def summarize(pool: Pool, required: set[Unit], tree: str, tier: str) -> int:
     if not is_same_tree:
         print("Files changed during the run, so the results do not all concern the same code.")
     if missing:
-        minutes = sum(cost(unit, pool.record) for unit in missing) / 60
+        minutes = sum(map(pool.record.cost, missing)) / 60
         print(f"{len(missing)} units have no result, and take about {minutes:.0f} minutes. Use --resume.")
     print(f"units: {len(pool.outcomes) - len(failed)} passed, {len(failed)} failed")
     if failed:
@@ -137,7 +137,7 @@ def save_durations(record: Record, units: Sequence[Unit]) -> None:
     for tier in TIERS:
         in_tier = [unit for unit in units if unit.tier == tier]
         measured = list(filter(record.is_measured, in_tier))
-        minutes = sum(cost(unit, record) for unit in measured) / 60
+        minutes = sum(map(record.cost, measured)) / 60
         print(
             f"{tier}: {len(measured)} of {len(in_tier)} units have a duration, and add {minutes:.1f} minutes"
         )

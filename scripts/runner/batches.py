@@ -6,7 +6,6 @@ The units of a batch share one process, and with it a daemon, a lab or a kernel.
 from __future__ import annotations
 
 import json
-import os
 import re
 import subprocess
 import time
@@ -17,10 +16,7 @@ from typing import Final
 
 from scripts.runner.record import Record
 from scripts.runner.trees import working_tree
-from scripts.runner.units import Unit
-
-SLOTS: Final = len(os.sched_getaffinity(0)) + 1
-"""A batch spends part of its time waiting. With even more batches at once, tests exceed their time limits."""
+from scripts.runner.units import SLOTS, Unit
 
 SHORTEST_BATCH_SECONDS: Final = 30
 LONGEST_BATCH_SECONDS: Final = 300
@@ -93,8 +89,8 @@ class Pool:
         """Run the units that fit before the deadline. Long ones start first, so no core idles at the end."""
         ordered = sorted(units, key=self.record.seconds, reverse=True)
         try:
-            self._run_queue([unit for unit in ordered if unit.alone], slots=1)
             self._run_queue([unit for unit in ordered if not unit.alone], SLOTS)
+            self._run_queue([unit for unit in ordered if unit.alone], slots=1)
         finally:
             for batch in self._running:
                 batch.stop()

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from scripts.runner.batches import SLOTS, Pool
+from scripts.runner.batches import Pool
 from scripts.runner.changes import affected_units
 from scripts.runner.record import Record
 from scripts.runner.units import Unit
@@ -26,7 +26,8 @@ def run_within_budget(pool: Pool, units: Sequence[Unit], tree: str) -> None:
     candidates = {*affected, *(unit for unit in units if not unit.is_for_releases)}
     waiting = _longest_waiting_first(candidates, pool.record, tree)
     while chosen := _choose(pool, waiting, pool.seconds_left()):
-        pool.run(chosen)
+        pool.run(unit for unit in chosen if unit.alone)  # The others can make better use of the last minutes.
+        pool.run(unit for unit in chosen if not unit.alone)
         if not any(unit in pool.outcomes for unit in chosen):
             break
     _say_what_was_left_out(pool, units, affected)
@@ -36,19 +37,14 @@ def earlier_failures(units: Iterable[Unit], record: Record) -> list[Unit]:
     return [unit for unit in units if unit.name in record.latest and not record.latest[unit.name].passed]
 
 
-def cost(unit: Unit, record: Record) -> float:
-    """Estimate by how many seconds the unit lengthens a run."""
-    return record.seconds(unit) / (1 if unit.alone else SLOTS)
-
-
 def _choose(pool: Pool, units: Iterable[Unit], seconds: float) -> list[Unit]:
     """Return the first units that have not run and that together take at most this time."""
     chosen = []
     groups = set()
     for unit in units:
-        needed = cost(unit, pool.record)
+        needed = pool.record.cost(unit)
         if unit.group not in groups:
-            needed += unit.start_seconds / (1 if unit.alone else SLOTS)
+            needed += unit.start_seconds * unit.share
         if unit not in pool.outcomes and needed <= seconds and pool.fits(unit):
             chosen.append(unit)
             groups.add(unit.group)
@@ -73,7 +69,7 @@ def _say_what_was_left_out(pool: Pool, units: Sequence[Unit], affected: Sequence
     missed = [unit for unit in affected if unit not in pool.outcomes]
     listing = pool.log_directory / "left-out"
     listing.write_text("".join(f"{unit.name}\n" for unit in dict.fromkeys([*missed, *left_out])))
-    minutes = sum(cost(unit, pool.record) for unit in left_out) / 60
+    minutes = sum(map(pool.record.cost, left_out)) / 60
     print(f"\nLeft out: {len(left_out)} units, which take about {minutes:.0f} minutes. See {listing}.")
     times = [pool.record.latest[unit.name].time for unit in left_out if unit.name in pool.record.latest]
     if len(times) < len(left_out):

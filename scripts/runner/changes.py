@@ -69,8 +69,8 @@ def affected_units(units: Sequence[Unit], record: Record, root: Path) -> list[Un
     for queue in queues.values():
         seconds_so_far = 0.0
         for _, _, unit in sorted(queue):
-            turns.append((seconds_so_far, record.seconds(unit), unit))
-            seconds_so_far += record.seconds(unit)
+            turns.append((seconds_so_far, record.cost(unit), unit))
+            seconds_so_far += record.cost(unit)
     return list(dict.fromkeys(unit for _, _, unit in sorted(turns)))
 
 

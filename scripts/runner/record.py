@@ -15,7 +15,8 @@ from scripts.runner.units import USERSPACE, Unit
 
 KEPT_SECONDS: Final = 60 * 24 * 3600
 GUESSED_SECONDS: Final = {"quick": 1, "default": 10, "full": 40}
-KERNEL_SLOWDOWN: Final = 3
+SLOW_UNIT_FACTOR: Final = 3
+"""A unit is guessed to take this much longer if it measures something or runs on the kernel datapath."""
 
 
 class Result(NamedTuple):
@@ -75,8 +76,12 @@ class Record:
         """Return the duration of the unit's last pass, or else the committed one, or else a guess."""
         if unit.name in self._seconds:
             return self._seconds[unit.name]
-        slowdown = 1 if unit.datapath == USERSPACE else KERNEL_SLOWDOWN
-        return GUESSED_SECONDS[unit.tier] * slowdown
+        is_slow = unit.alone or unit.datapath != USERSPACE
+        return GUESSED_SECONDS[unit.tier] * (SLOW_UNIT_FACTOR if is_slow else 1)
+
+    def cost(self, unit: Unit) -> float:
+        """Estimate by how many seconds the unit lengthens a run."""
+        return self.seconds(unit) * unit.share
 
     def save_durations(self, units: Iterable[Unit]) -> None:
         """Replace the committed durations, from which a machine without results plans its runs."""

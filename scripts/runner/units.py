@@ -15,6 +15,9 @@ USERSPACE: Final = "userspace"
 KERNEL: Final = "kernel"
 DEBIAN_KERNEL: Final = "debian-kernel"
 
+SLOTS: Final = len(os.sched_getaffinity(0)) + 1
+"""This many processes run at once, because each waits at times. With more, tests exceed their time limits."""
+
 QUICK_FOLDERS: Final = ("unit", "golden", "compat")
 """A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
 
@@ -34,6 +37,11 @@ class Unit:
         if self.alone:
             words.append("alone")
         return f"{self.path} ({', '.join(words)})"
+
+    @property
+    def share(self) -> float:
+        """Return the part of the machine that the unit occupies."""
+        return 1 if self.alone else 1 / SLOTS
 
     @property
     def is_script(self) -> bool:
