@@ -35,12 +35,6 @@ if TYPE_CHECKING:
 EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
 
-OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
-"""The kinds of objects that connect a topology to external networks.
-
-A plan cannot know which systems are behind them, so it says so if these objects change.
-"""
-
 VerboseOption = Annotated[
     bool,
     typer.Option(
@@ -158,13 +152,6 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     yield from address_lines(declared.addresses, verbose=verbose)
     if not all(change.cosmetic for change in declared.changes):
         yield from traffic_lines(declared, verbose=verbose)
-        if view.generation and any(change.kind in OUTWARD_KINDS for change in declared.changes):
-            yield [
-                (
-                    ("The plan assumes that the same systems are behind each uplink and next hop as before."),
-                    "yellow",
-                )
-            ]
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details

@@ -87,6 +87,7 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
     """Yield the summary of a plan's impact on traffic, beginning with what is newly open to the outside."""
     heading = ("Impact on traffic:", "bold")
     changes = declared.traffic
+    not_compared = getattr(declared, "not_compared", ())  # Older daemons do not send this field.
     if changes is None:
         changes = getattr(declared, "partial_traffic", ())  # Older daemons do not send this field.
         extent = "not computed beyond these lines" if changes else "not computed"
@@ -94,6 +95,8 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
         yield [heading, (f" {extent}, because the comparison takes too much work. {remedy}", "")]
     elif changes:
         yield [heading]
+    elif not_compared:
+        yield [heading, (" unknown.", "")]
     else:
         yield [heading, (" the same traffic is allowed as before.", "")]
     gains = [change for change in changes if change.gained]
@@ -110,6 +113,14 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
                 (f"  {word:6} ", style),
                 (f"{_format_omitted(len(selected) - MAX_LINES, 'line')}; {_VERBOSE_HINT}", ""),
             ]
+    if not_compared:
+        names = "; ".join(first_lines(not_compared, MAX_LINES, "change"))
+        yield [
+            (
+                f"  Other traffic may change too, because these changes were not fully compared: {names}",
+                "yellow",
+            )
+        ]
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:

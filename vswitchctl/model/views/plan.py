@@ -185,6 +185,13 @@ class DeclaredPlan(View):
     partial_traffic: tuple[TrafficChange, ...] = Field(
         (), description="If `traffic` is null, the changes that were found before the work limit."
     )
+    not_compared: tuple[str, ...] = Field(
+        (),
+        description=(
+            "The changes whose effect the comparison does not fully know, such as 'mtu of network web'. They "
+            "may affect traffic that `traffic` does not list."
+        ),
+    )
     unmatched_vms: tuple[UnmatchedName, ...] = Field(
         (),
         description=(

@@ -11,6 +11,7 @@ from vswitchctl.planning.declared.unmatched_names import unmatched_names
 from vswitchctl.planning.traffic.default_deny import default_deny_warnings
 from vswitchctl.planning.traffic.impact import with_traffic
 from vswitchctl.planning.traffic.summary import TrafficSummary, summarize_traffic
+from vswitchctl.planning.traffic.uncompared import list_uncompared
 
 
 def declared_plan(old: Stored | None, new: Stored | None) -> DeclaredPlan:
@@ -49,6 +50,7 @@ def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[D
         addresses=tuple(address_changes(before, after)),
         traffic=traffic if summary.is_complete else None,
         partial_traffic=() if summary.is_complete else traffic,
+        not_compared=tuple(list_uncompared(changes, after)) if old and new else (),
         unmatched_vms=unmatched,
     )
     return declared, summary

@@ -14,6 +14,7 @@ type Traffic = Schemas["TrafficChange"];
 export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   const { declared, impact } = plan;
   const traffic = declared?.traffic ?? declared?.partial_traffic ?? [];
+  const notCompared = declared?.not_compared ?? [];
   if (
     ![declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows].some((list) => list?.length)
   ) {
@@ -28,7 +29,15 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
           traffic may change.
         </Notice>
       )}
-      {declared?.traffic?.length === 0 && <p class="soft">The same traffic is allowed as before.</p>}
+      {notCompared.length > 0 && (
+        <Notice tone="warn">
+          Other traffic may change too, because these changes were not fully compared:{" "}
+          {notCompared.join("; ")}
+        </Notice>
+      )}
+      {declared?.traffic?.length === 0 && notCompared.length === 0 && (
+        <p class="soft">The same traffic is allowed as before.</p>
+      )}
       {!!impact?.ending && (
         <Notice tone="warn">The change will end the open connections that are no longer allowed.</Notice>
       )}
