@@ -12,6 +12,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.planning.declared.view import declared_plan
+from vswitchctl.planning.traffic.default_deny import default_deny_warnings
 from vswitchctl.planning.vm_protection import disconnected_vm_warnings
 from vswitchctl.topology.joined_nics import with_joined_nics
 
@@ -119,3 +120,11 @@ def test_every_example_can_replace_the_next_example() -> None:
     for old, new in pairwise([None, *examples, None]):
         plan = declared_plan(old, new)
         assert plan.changes and plan.traffic is not None
+
+
+def test_an_interface_that_is_renamed_without_its_acl_loses_its_default_deny() -> None:
+    renamed = ("db1", "db2")
+    assert list(default_deny_warnings(stored(SHOP).declared, edited(renamed).declared)) == []
+    opened = edited(renamed, (", acls: postgres", ""))
+    (warning,) = default_deny_warnings(stored(SHOP).declared, opened.declared)
+    assert warning.startswith("no inbound rule remains for db2:eth0")

@@ -16,10 +16,14 @@ _DIRECTION_WORDS = {"in": "inbound", "out": "outbound"}
 def default_deny_warnings(old: Topology, new: Topology) -> Iterator[str]:
     """Yield a warning for each direction. Audit mode has a warning of its own."""
     before = _list_filtered(old)
+    after = _list_filtered(new)
+    removed = (settings for name, settings in before.items() if name not in after)
+    removed_by_address = {_address_of(settings): settings for settings in removed if _address_of(settings)}
     opened = defaultdict[str, list[str]](list)
-    for name, settings in _list_filtered(new).items():
-        if name in before and not before[name].audit:
-            for direction in _find_directions(old, before[name]) - _find_directions(new, settings):
+    for name, settings in after.items():
+        earlier = before.get(name) or removed_by_address.get(_address_of(settings))
+        if earlier is not None and not earlier.audit:
+            for direction in _find_directions(old, earlier) - _find_directions(new, settings):
                 opened[direction].append(name)
     for direction, word in _DIRECTION_WORDS.items():
         if names := opened[direction]:
@@ -28,6 +32,13 @@ def default_deny_warnings(old: Topology, new: Topology) -> Iterator[str]:
                 f"traffic is allowed. To keep it closed, add the rule "
                 f"{{direction: {direction}, action: deny}}"
             )
+
+
+def _address_of(settings: Interface | PortGroup) -> tuple[str, ...]:
+    """Return the network and the addresses, by which a renamed interface is recognised."""
+    if isinstance(settings, Interface) and settings.ip:
+        return settings.network, *settings.ip
+    return ()
 
 
 def _list_filtered(topology: Topology) -> dict[str, Interface | PortGroup]:
