@@ -26,7 +26,7 @@ FAILED: Final = 1
 INCOMPLETE: Final = 3
 SECONDS_FOR_THE_END: Final = 5
 REASON_LINE: Final = re.compile(
-    r"^(?:E   |FAILED |ERROR |left behind by |  (?:link|process|network \w+): ).*", re.M
+    r"^(?:E   |FAILED |ERROR |SKIPPED |left behind by |  (?:link|process|network \w+): ).*", re.M
 )
 
 
@@ -106,7 +106,7 @@ def summarize(pool: Pool, required: set[Unit], tree: str, tier: str) -> int:
         print("Files changed during the run, so the results do not all concern the same code.")
     if missing:
         minutes = sum(map(pool.record.cost, missing)) / 60
-        print(f"{len(missing)} units have no result, and take about {minutes:.0f} minutes. Use --resume.")
+        print(f"Units without a result: {len(missing)}, for about {minutes:.1f} minutes. Use --resume.")
     print(f"units: {len(pool.outcomes) - len(failed)} passed, {len(failed)} failed")
     if failed:
         pool.say("FAILED", f"The logs are in {pool.log_directory}.")

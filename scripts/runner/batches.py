@@ -1,6 +1,7 @@
-"""Runs units in batches, several at a time, and records each unit as soon as it ends.
+"""Runs units in batches, several at a time, and records their results.
 
-The units of a batch share one process, and with it a daemon, a lab or a kernel.
+The units of a batch share one process, and with it a daemon, a lab or a kernel. A failure is recorded at once.
+A pass is recorded when the batch ends, because only then is it known that nothing was left behind.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ MARGIN: Final = 1.2
 """A batch starts only if it can take this many times its estimate and still end before the deadline."""
 
 DURATION_LINE: Final = re.compile(r"^[0-9.]+s (setup|call|teardown) .*\n", re.MULTILINE)
+LEFTOVERS: Final = re.compile(r"^left behind by ", re.MULTILINE)
+"""The message of scripts/isolated."""
 
 
 class Batch:
@@ -34,7 +37,6 @@ class Batch:
         self.tree = tree
         self.log = directory / "log"
         self.started = time.monotonic()
-        self.unfinished = {unit.name: unit for unit in units}
         self._report = directory / "report"
         guard = ["sh", "-c", "read line; kill -KILL 0"]
         self._guard = subprocess.Popen(guard, stdin=subprocess.PIPE, process_group=0)
@@ -48,14 +50,13 @@ class Batch:
                 process_group=self._guard.pid,
             )
 
-    def new_results(self) -> list[tuple[Unit, bool, float]]:
-        """Return each unit that has ended since the last call, whether it passed, and its seconds."""
+    def reported(self) -> dict[str, tuple[bool, float]]:
+        """Return the first line of the report about each unit: whether it has passed, and its seconds."""
         text = self._report.read_text() if self._report.exists() else ""
-        results = []
+        results: dict[str, tuple[bool, float]] = {}
         for line in text.split("\n")[:-1]:  # The last part is empty, or is still being written.
             name, passed, seconds = json.loads(line)
-            if name in self.unfinished:
-                results.append((self.unfinished.pop(name), passed, seconds))
+            results.setdefault(name, (passed, seconds))
         return results
 
     def stop(self) -> None:
@@ -94,8 +95,8 @@ class Pool:
         finally:
             for batch in self._running:
                 batch.stop()
-                self._store_results(batch)
-                self.say("stopped", _describe(list(batch.unfinished.values()) or batch.units))
+                self._store_failures(batch)
+                self.say("stopped", _describe(batch.units))
             self._running.clear()
 
     def say(self, word: str, text: str) -> None:
@@ -135,26 +136,33 @@ class Pool:
 
     def _poll(self, batch: Batch) -> None:
         code = batch.process.poll()
-        self._store_results(batch)
+        self._store_failures(batch)
         if code is None:
             return
         batch.stop()
         self._running.remove(batch)
         seconds = time.monotonic() - batch.started
-        for unit in batch.unfinished.values():  # A script writes no report, and a test can crash pytest.
-            self._store(batch, unit, unit.is_script and code == 0, seconds)
-        if code != 0 and all(self.outcomes[unit] for unit in batch.units):
-            for unit in batch.units:  # One of them has left something behind.
-                self._store(batch, unit, False, seconds)
+        log = batch.log.read_text(errors="replace")
+        others = [unit for unit in batch.units if unit not in self.outcomes]
+        is_explained = code == 0 or others != batch.units
+        is_clean = is_explained and not LEFTOVERS.search(log)
+        reported = batch.reported()
+        for unit in others:
+            # A script writes no report. For a test, a missing line means that pytest has crashed.
+            passed, duration = reported.get(unit.name, (unit.is_script, seconds))
+            self._store(batch, unit, passed and is_clean, duration)
         if all(self.outcomes[unit] for unit in batch.units):
             self.say("passed", f"{_describe(batch.units)} in {seconds:.0f} s")
         else:
-            print(DURATION_LINE.sub("", batch.log.read_text(errors="replace")))
+            print(DURATION_LINE.sub("", log))
             self.say("FAILED", f"{_describe(batch.units)} in {seconds:.0f} s, with exit code {code}")
 
-    def _store_results(self, batch: Batch) -> None:
-        for unit, passed, seconds in batch.new_results():
-            self._store(batch, unit, passed, seconds)
+    def _store_failures(self, batch: Batch) -> None:
+        reported = batch.reported()
+        for unit in batch.units:
+            passed, seconds = reported.get(unit.name, (True, 0))
+            if not passed and unit not in self.outcomes:
+                self._store(batch, unit, False, seconds)
 
     def _store(self, batch: Batch, unit: Unit, passed: bool, seconds: float) -> None:
         self.record.add(unit, batch.tree, passed, seconds)

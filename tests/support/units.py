@@ -5,8 +5,6 @@ from collections import Counter
 from dataclasses import astuple
 from pathlib import Path
 
-import pytest
-
 from scripts.runner.units import DEBIAN_KERNEL, KERNEL, USERSPACE, Unit
 from tests.support.tiers import declared_tier
 
@@ -52,23 +50,24 @@ def pytest_collection_modifyitems(config, items):
 
 
 class UnitReport:
-    """Writes the result of a unit when its last test has ended, so that a killed run keeps it."""
+    """Writes a line as soon as a test of a unit fails, and another when the unit has ended."""
 
     def __init__(self, file, names):
         self._file = file
         self._names = names
         self._tests_left = Counter(names.values())
         self._seconds = Counter()
-        self._failed = set()
 
-    @pytest.hookimpl
     def pytest_runtest_logreport(self, report):
         name = self._names[report.nodeid]
         self._seconds[name] += report.duration
-        if report.failed:
-            self._failed.add(name)
+        if not report.passed:  # A skipped test has checked nothing, so it counts as failed.
+            self._write(name, passed=False)
         if report.when == "teardown":
             self._tests_left[name] -= 1
             if not self._tests_left[name]:
-                with self._file.open("a") as file:
-                    file.write(f"{json.dumps([name, name not in self._failed, self._seconds[name]])}\n")
+                self._write(name, passed=True)
+
+    def _write(self, name, passed):
+        with self._file.open("a") as file:
+            file.write(f"{json.dumps([name, passed, self._seconds[name]])}\n")

@@ -36,6 +36,7 @@ def test_it():
         file.write("{name} ")
     {body}
 """
+ONLY_ONCE = "pid = pathlib.Path('build/pid'); wait = 0 if pid.exists() else 200"
 
 
 class Project:
@@ -81,7 +82,16 @@ class Project:
             pytest = [sys.executable, "-m", "pytest", "-ptests.support.tiers", "-ptests.support.units"]
             options = [f"--unit={unit.name}" for unit in units] + [f"--unit-report={directory}/report"]
             paths = sorted(unit.path for unit in units)
-            return ["sh", "-c", f'"$@" && {then}', "sh", *environment, *pytest, *options, *paths]
+            return [
+                "sh",
+                "-c",
+                f'"$@"; code=$?; {then}; exit $code',
+                "sh",
+                *environment,
+                *pytest,
+                *options,
+                *paths,
+            ]
 
         now = time.monotonic()
         logs = self.root / f"build/{now}"
@@ -121,11 +131,22 @@ def test_a_failure_is_not_repeated_and_stays_in_the_report(project, capsys):
     assert "passed only when it was repeated: tests/system/test_moody.py" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("body", "then"), [("os._exit(0)", "true"), ("", "exit 97")], ids=["crash", "leak"])
-def test_a_crash_or_a_leak_fails_the_unit(project, body, then):
+@pytest.mark.parametrize(
+    ("body", "then"),
+    [("os._exit(0)", "true"), ("", "exit 97"), ("pytest.skip()", "true")],
+    ids=["crash", "leak", "skip"],
+)
+def test_a_crash_a_leak_or_a_skip_fails_the_unit(project, body, then):
     unit = project.add("broken", body)
     assert project.run("--tier=full", then=then) == FAILED
     assert not project.record().latest[unit.name].passed
+
+
+def test_a_failure_does_not_hide_a_leak_of_the_same_batch(project):
+    project.add("failing", "assert False")
+    leaking = project.add("leaking")
+    assert project.run("--tier=full", then="echo left behind by python:") == FAILED
+    assert not project.record().latest[leaking.name].passed
 
 
 def test_a_name_that_matches_no_unit_is_refused(project):
@@ -136,10 +157,11 @@ def test_a_name_that_matches_no_unit_is_refused(project):
 
 @pytest.mark.filterwarnings("ignore:Using fork")  # Other tests import eventlet, which the child never uses.
 def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
-    first = project.add("a")
-    only_once = "WAIT = 0 if os.path.exists('build/pid') else 200"
-    project.add(
-        "b", "pathlib.Path('build/pid').write_text(str(os.getpid())); time.sleep(WAIT)", imports=only_once
+    project.add("a", tier="default")
+    failed = project.add(
+        "b",
+        "assert False\ndef test_slow(): pid.write_text(str(os.getpid())); time.sleep(wait)",
+        imports=ONLY_ONCE,
     )
     project.add("c")
     if (runner := os.fork()) == 0:
@@ -148,16 +170,16 @@ def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
         finally:
             os._exit(1)
     pid_file = project.root / "build/pid"
-    until(lambda: pid_file.exists() and pid_file.read_text(), "the second test runs")
-    until(lambda: first.name in project.record().latest, "the first test has a result")
+    until(lambda: pid_file.exists() and pid_file.read_text(), "the slow test runs")
+    until(lambda: failed.name in project.record().latest, "the failure is recorded")
     os.kill(runner, 9)
     os.waitpid(runner, 0)
-    until(lambda: has_ended(pid_file.read_text()), "the second test has ended with the runner")
+    until(lambda: has_ended(pid_file.read_text()), "the slow test has ended with the runner")
     assert project.ran() == ["a", "b"]
-    assert project.run("--tier=full", "--resume") == PASSED
-    assert project.ran() == ["b", "c"]
+    assert project.run("--tier=full", "--resume") == FAILED
+    assert project.ran() == ["c"]
     project.write("src/nat/app.py", "")
-    assert project.run("--tier=full", "--resume") == PASSED
+    project.run("--tier=full", "--resume")
     assert project.ran() == ["a", "b", "c"]
 
 
