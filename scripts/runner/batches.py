@@ -1,7 +1,7 @@
 """Runs units in batches, several at a time, and records their results.
 
-The units of a batch share one process, and with it a daemon, a lab or a kernel. A failure is recorded at once.
-A pass is recorded when the batch ends, because only then is it known that nothing was left behind.
+The units of a batch share one process, and with it a daemon, a lab or a kernel. A failure is recorded at
+once, and a pass when the batch ends, because only then is it known that nothing was left behind.
 """
 
 from __future__ import annotations

@@ -237,6 +237,8 @@ def test_a_longer_route_diverts_the_packets_for_a_floating_ip():
     assert traffic(text, ("  a: {kind: namespace, ", f"  a: {{kind: namespace, {route}")) == [
         "lost all traffic: a:eth0 → outside (192.0.2.0/24), through the host's address",
         "lost all traffic: a:eth0 → b:eth0, NAT address 192.0.2.9",
+        "Other traffic may change too, because these changes were not fully compared: "
+        "route 192.0.2.0/24 of a",
     ]
 
 

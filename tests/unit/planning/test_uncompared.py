@@ -27,7 +27,7 @@ def printed(*edits):
         (DB, "acls: postgres}}, routes: [{to: 10.2.0.0/24, via: 10.1.0.11}]}", "route 10.2.0.0/24 of db1"),
         (NODE, ADDED + NODE, "router of interface c:eth0"),
         ("interface: eno1", "interface: eno2", "uplink up"),
-        ("via: 198.51.100.1", "via: 198.51.100.7", "via of route default of edge"),
+        ("via: 198.51.100.1", "via: 198.51.100.7", "via of route 0.0.0.0/0 of edge"),
         ("dhcp: true", "dhcp: {default_route: false}", "dhcp of network lan"),
         ("gateway: 10.1.0.1,", "gateway: 10.1.0.2, mtu: 1400,", "gateway, mtu of network lan"),
     ],
