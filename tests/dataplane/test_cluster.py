@@ -20,6 +20,7 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.restore import Restore
 from vswitchctl.intent.schema_file import schema_path
+from vswitchctl.model.views.tokens import Role, StoredToken
 
 
 @pytest.fixture
@@ -223,7 +224,10 @@ def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tm
     copy = tmp_path / "copy.db"
     with client(first) as there:
         stored = there.write(rich(), {"topology": "rich.yaml:1"})
+        there.add_token(StoredToken("1", "monitoring", Role.VIEWER, digest="d", created=1))
+        tokens = there.tokens()
         second.upkeep.backup(copy)
+        there.remove_token("1")
         assert stat.S_IMODE(copy.stat().st_mode) == 0o600
         there.delete("rich")
         there.write(lans("later"), {})
@@ -232,6 +236,7 @@ def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tm
 
         assert there.wait_for("rich") == stored
         assert list(there.read()) == ["rich"]
+        assert list(tokens) == ["1"] and there.tokens() == tokens
         assert [one.number for one in there.history("rich")] == [1]
     third.embedded.up_intent()
     Restore(third.settings, before).run()
