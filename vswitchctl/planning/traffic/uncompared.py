@@ -1,6 +1,6 @@
 """Name the changes whose effect the comparison of traffic does not fully know.
 
-The tables list what is known, so a new key counts as not compared until someone adds it here.
+The tables list what is known, so a new key counts as not compared until it is added here.
 """
 
 from __future__ import annotations
