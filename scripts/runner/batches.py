@@ -19,8 +19,11 @@ from scripts.runner.record import Record
 from scripts.runner.trees import working_tree
 from scripts.runner.units import SLOTS, Unit
 
-SHORTEST_BATCH_SECONDS: Final = 30
+SHORTEST_BATCH_SECONDS: Final = 20
 LONGEST_BATCH_SECONDS: Final = 300
+BATCH_SHARE: Final = 0.8
+"""A batch takes this part of its slot's remaining work. Short batches later make up for wrong estimates."""
+
 MARGIN: Final = 1.2
 """A batch starts only if it can take this many times its estimate and still end before the deadline."""
 
@@ -113,8 +116,12 @@ class Pool:
                 self._poll(batch)
 
     def _take_batch(self, queue: list[Unit], slots: int) -> list[Unit]:
-        """Remove the next batch from the queue. Batches get shorter as the queue does."""
-        share = sum(map(self.record.seconds, queue)) / slots
+        """Remove the next batch from the queue. Few batches mean few starts, but all should end together."""
+        remaining = sum(map(self.record.seconds, queue))
+        for batch in self._running:
+            elapsed = time.monotonic() - batch.started
+            remaining += max(0, sum(map(self.record.seconds, batch.units)) - elapsed)
+        share = BATCH_SHARE * remaining / slots
         limit = min(max(share, SHORTEST_BATCH_SECONDS), LONGEST_BATCH_SECONDS)
         units = [queue.pop(0)]
         seconds = self.record.seconds(units[0])

@@ -64,7 +64,7 @@ class Record:
         return tree
 
     def add(self, unit: Unit, tree: str, passed: bool, seconds: float) -> None:
-        result = Result(time.time(), unit.name, tree, passed, round(seconds, 1))
+        result = Result(time.time(), unit.name, tree, passed, max(round(seconds, 1), 0.1))
         with (self._directory / f"{tree}.results").open("a") as file:
             file.write(f"{json.dumps(result)}\n")
         self._remember(result)
@@ -86,7 +86,7 @@ class Record:
     def save_durations(self, units: Iterable[Unit]) -> None:
         """Replace the committed durations, from which a machine without results plans its runs."""
         known = sorted(unit for unit in units if self.is_measured(unit))
-        self._durations_file.write_text("".join(f"{self.seconds(unit):.0f} {unit.name}\n" for unit in known))
+        self._durations_file.write_text("".join(f"{self.seconds(unit):.1f} {unit.name}\n" for unit in known))
 
     def _remember(self, result: Result) -> None:
         self.results.append(result)
