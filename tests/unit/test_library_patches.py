@@ -67,6 +67,7 @@ def find_patches(source: str) -> set[str]:
     return (used & IMPORT_SYSTEM) | (changed - PUBLIC_SETTINGS)
 
 
+@pytest.mark.default  # It is too slow for the quick tier.
 def test_no_product_module_patches_a_library() -> None:
     paths = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
     patches = {str(path.relative_to(ROOT)): find_patches(path.read_text()) for path in paths}
