@@ -19,7 +19,7 @@ from scripts.runner.batches import Pool
 from scripts.runner.budget import earlier_failures, run_within_budget
 from scripts.runner.record import Record, default_directory
 from scripts.runner.trees import tree_id, working_tree
-from scripts.runner.units import ROOT, SCRIPTS, TIERS, Unit, command_for
+from scripts.runner.units import QUICK_FOLDERS, ROOT, SCRIPTS, TIERS, Unit, command_for
 
 PASSED: Final = 0
 FAILED: Final = 1
@@ -42,11 +42,13 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     return parser.parse_args(arguments)
 
 
-def list_units(pool: Pool, meanwhile: Sequence[Unit]) -> list[Unit]:
+def list_units(pool: Pool, tier: str, meanwhile: Sequence[Unit]) -> list[Unit]:
     """Return the scripts and the units that pytest finds. That takes one core, so others run meanwhile."""
     file = pool.log_directory / "units"
     log = file.with_suffix(".log")
     command = ["python", "-m", "pytest", "--collect-only", "-qq", "--datapath=userspace"]
+    if tier == "quick":
+        command += [f"tests/{folder}" for folder in QUICK_FOLDERS]
     with log.open("w") as output:
         listing = subprocess.Popen([*command, f"--unit-list={file}"], cwd=ROOT, stdout=output, stderr=output)
     try:
@@ -157,11 +159,11 @@ def main() -> int:
     record = Record(options.record, ROOT / "tests/durations.txt")
     pool = Pool(record, ROOT, logs, command_for, started, deadline)
     if options.save_durations:
-        save_durations(record, list_units(pool, meanwhile=()))
+        save_durations(record, list_units(pool, "full", meanwhile=()))
         return PASSED
     linters = [unit for unit in SCRIPTS if unit.tier == "quick"]
     try:
-        units = list_units(pool, meanwhile=() if options.only or options.resume else linters)
+        units = list_units(pool, options.tier, meanwhile=() if options.only or options.resume else linters)
     except KeyboardInterrupt:
         return INCOMPLETE
     return run(pool, units, options)

@@ -31,6 +31,8 @@ def pytest_collection_modifyitems(config, items):
         if tier is None:
             tier = folder_tier(item)
             item.add_marker(tier)
+        if tier == "quick" and folder_tier(item) != "quick":
+            raise pytest.UsageError(f"{item.nodeid} is in a folder that the quick tier does not search.")
         if tier != "full" and item.get_closest_marker("alone"):
             raise pytest.UsageError(
                 f"{item.nodeid} is in the {tier} tier, but has the marker `alone`. "

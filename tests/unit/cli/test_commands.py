@@ -38,6 +38,8 @@ from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 from vswitchctl.planning.requests import DocumentRequest
 
+pytestmark = pytest.mark.default  # Starting so many commands is too slow for the quick tier.
+
 LISTS: dict[str, type[View]] = {
     "topologies": TopologyView,
     "hosts": HostView,

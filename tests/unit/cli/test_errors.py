@@ -22,6 +22,8 @@ from vswitchctl.cli.common.document import MAX_YAML_BYTES, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
 from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
+pytestmark = pytest.mark.default  # Starting so many commands is too slow for the quick tier.
+
 AS_NOBODY = (
     *("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"),
     *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),
@@ -67,7 +69,6 @@ def test_a_path_that_is_no_socket(cli: CommandLine) -> None:
     assert "path too long" in one_line(cli.run("--socket", "/tmp/" + "x" * 200, "show"))
 
 
-@pytest.mark.default  # It needs root.
 def test_a_socket_that_another_user_may_not_open(api: Served, tmp_path: Path) -> None:
     """As another user: root may open every socket."""
     api.socket.parent.chmod(0o711)
@@ -87,7 +88,6 @@ def test_a_socket_that_another_user_may_not_open(api: Served, tmp_path: Path) ->
     )
 
 
-@pytest.mark.default  # It needs root.
 @pytest.mark.parametrize("verb", ["run", "up", "restart", "down"])
 def test_the_daemons_own_commands_need_root(tmp_path: Path, verb: str) -> None:
     done = subprocess.run(
