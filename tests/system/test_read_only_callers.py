@@ -65,9 +65,7 @@ def client(stack, tmp_path):
         (tmp_path / "shared.yaml").write_text(TOPOLOGY)
         stack.apply(tmp_path / "shared.yaml")
         yield connect
-        destroyed = stack.call("destroy", "shared", "--yes")
-        assert destroyed.returncode == 0
-        assert "deleting tenant 'red' revokes its API tokens" in destroyed.stdout + destroyed.stderr
+        stack.cli("destroy", "shared", "--yes")
 
 
 def plan(http: httpx.Client, text: str):
@@ -130,7 +128,7 @@ def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):
     with client("--tenant", "shared/red") as former:
         old_lines = set(log_a_packet(former))
         generation = stack.get("/topologies/shared")["view"]["generation"]
-        stack.cli("destroy", "shared", "--yes")
+        assert "deleting tenant 'red' revokes its API tokens" in stack.cli("destroy", "shared", "--yes")
         stack.cli("rollback", "shared", "--to", str(generation), "--yes")
         assert former.get("/acls/log").status_code == 401
     with client("--tenant", "shared/red") as successor:
