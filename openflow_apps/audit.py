@@ -42,7 +42,8 @@ from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, 
 OVERRIDE = DEFERRED_DROP + 5
 """The lowest priority of this app in tables commit_from and commit_to. It is above all flows that drop."""
 
-SYN, ACK = 0x02, 0x10
+SYN = 0x02
+ACK = 0x10
 """Two flags of the TCP header (RFC 9293 section 3.1)."""
 
 _CLEAR_VERDICT = [load(bit, 0) for bit in (DENIED, REJECTED, STATELESS_DENIED)]

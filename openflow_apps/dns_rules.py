@@ -44,10 +44,15 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-CLOSED, LABELLED, RENEWED, REPLY, LOOK_UP = 400, 300, 250, 200, 100
+CLOSED = 400
+LABELLED = 300
+RENEWED = 250
+REPLY = 200
+LOOK_UP = 100
 """The priorities in table dns_connection."""
 
-LABEL_NEW, LABEL_OLD = RELATED + 1, RELATED + 3
+LABEL_NEW = RELATED + 1
+LABEL_OLD = RELATED + 3
 """The lowest priorities of the flows that store the name in a new and in an established connection."""
 
 NAME_LABEL = Bits(f.CT_LABEL, 0, DNS_NAME.width, "ct_label")

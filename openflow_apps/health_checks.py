@@ -26,15 +26,19 @@ from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
 from vswitchctl.pipeline.tables import CHECK_FROM, CHECK_TO, CLASSIFY, CT_FROM, OUTPUT, QOS_TO, Table
 
-NAMESPACE_ADDRESS, NAMESPACE_GATEWAY = IPv4Address("169.254.0.2"), IPv4Address("169.254.0.1")
+NAMESPACE_ADDRESS = IPv4Address("169.254.0.2")
+NAMESPACE_GATEWAY = IPv4Address("169.254.0.1")
 """The addresses on the link to a probe namespace. Routers drop link-local addresses, so no target has one."""
 
-NAMESPACE_MAC, _NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0002, 0x0E78_0000_0001
+NAMESPACE_MAC = 0x0E78_0000_0002
+_NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0001
 
 DIVERTED = 140
 """The lowest priority of the flows in table ct_from that divert probes and replies before any ACL applies."""
 
-NAMESPACE, REPLY, RELAYED = 150, 130, 120
+NAMESPACE = 150
+REPLY = 130
+RELAYED = 120
 """The flow priorities in table check_from. A forged probe matches no flow, and is dropped.
 
 - `NAMESPACE` is for the probes and the ARP requests of a probe namespace.
@@ -133,7 +137,8 @@ def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
 
 
 def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
-    network, mark = links.network, cookie(links.network.owner)
+    network = links.network
+    mark = cookie(links.network.owner)
     # Each field has its own priority, because OpenFlow does not define the order of overlapping flows.
     for offset, field in enumerate((f.ETH_SRC, f.ETH_DST), 1):
         match: Match = {NETWORK: network.tag, field: (network.first_mac, _MAC_MASK)}
@@ -146,7 +151,8 @@ def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
 
 
 def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
-    network, mark = target.network, cookie(target.network.owner)
+    network = target.network
+    mark = cookie(target.network.owner)
     to_target: Match = {**_TCP, f.IPV4_DST: target.address, f.TCP_DST: target.port}
     probe: Match = {
         **to_target,

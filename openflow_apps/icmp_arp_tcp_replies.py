@@ -42,10 +42,14 @@ _V4_ERRORS = frozenset({3, 4, 5, 11, 12})
 The types are Destination Unreachable, Source Quench, Redirect, Time Exceeded and Parameter Problem.
 """
 
-_V6_REDIRECT, _V6_FIRST_INFORMATIONAL = 137, 128
+_V6_REDIRECT = 137
+_V6_FIRST_INFORMATIONAL = 128
 """ICMPv6 redirects and errors (types below 128) must not trigger an error (RFC 4443 section 2.4e)."""
 
-_FIN, _SYN, _RST, _ACK = 1, 2, 4, 16
+_FIN = 1
+_SYN = 2
+_RST = 4
+_ACK = 16
 """The flag bits of the TCP header (RFC 9293 section 3.1)."""
 
 
@@ -158,7 +162,9 @@ def _build_reset(packet: IpPacket) -> bytes | None:
     if flags & _RST or offset >> 4 < 5 or data_length < 0:
         return None
     if flags & _ACK:
-        seq, ack, reply_flags = ack, 0, _RST
+        seq = ack
+        ack = 0
+        reply_flags = _RST
     else:
         length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
         seq, ack, reply_flags = 0, (seq + length) & 0xFFFFFFFF, _RST | _ACK
@@ -169,7 +175,8 @@ def _build_segment(
     packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int
 ) -> bytes:
     """Return an empty TCP segment that is addressed to the sender of `packet`."""
-    sender, receiver = Station(packet.dst_mac, packet.dst), Station(packet.src_mac, packet.src)
+    sender = Station(packet.dst_mac, packet.dst)
+    receiver = Station(packet.src_mac, packet.src)
     return frames.tcp_segment(sender, receiver, (port, to), seq=seq, ack=ack, flags=flags, window=window)
 
 

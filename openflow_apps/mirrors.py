@@ -41,7 +41,8 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-MIRRORED, EXCEPTION = 105, 106
+MIRRORED = 105
+EXCEPTION = 106
 """These priorities override a port's normal flows (100), but not the flows that drop invalid frames."""
 
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
@@ -78,16 +79,19 @@ def _transport_flows(
     target: MirrorTarget, sensor_port: int | None, links: Sequence[tuple[int, int | None]]
 ) -> Iterator[Flow]:
     """Yield the flows that forward copies. The copies skip MAC learning, ACLs, routing and flooding."""
-    mark, tag = cookie(target.owner), target.tag
+    mark = cookie(target.owner)
+    tag = target.tag
     yield flow(MIRROR_ONCE, MIRRORED, {OUT_PORT: target.pseudo_port}, [_copy(target)], cookie=mark)
     yield flow(MIRROR_FROM, MIRRORED, {NETWORK: tag}, _send(target.ofport), cookie=mark)
     for ofport, vni in links:
         match: Match
         if vni is None:
-            match, receive = {f.IN_PORT: ofport, f.VLAN_VID: VID_PRESENT | tag}, [pop_vlan()]
+            match = {f.IN_PORT: ofport, f.VLAN_VID: VID_PRESENT | tag}
+            receive = [pop_vlan()]
             send = [push_vlan(), set_vlan(tag), output(ofport), pop_vlan()]
         else:
-            match, receive = {f.IN_PORT: ofport, f.TUN_ID: vni}, []
+            match = {f.IN_PORT: ofport, f.TUN_ID: vni}
+            receive = []
             send = [set_field(f.TUN_ID, vni), output(ofport)]
         yield flow(CLASSIFY, MIRRORED, match, [*receive, load(NETWORK, tag)], MIRROR_FROM, cookie=mark)
         if ofport == target.ofport:
@@ -102,8 +106,11 @@ def _transport_flows(
 
 def _port_flows(target: MirrorTarget, source: MirroredPort, port: SwitchPort) -> Iterator[Flow]:
     """Yield the flows of a mirrored port. They repeat the port's normal actions, and add the copy."""
-    mark, port_mark, ofport = cookie(target.owner), cookie(port.owner), port.ofport
-    network, next_table = port.memberships[0], table_after_classify(port)
+    mark = cookie(target.owner)
+    port_mark = cookie(port.owner)
+    ofport = port.ofport
+    network = port.memberships[0]
+    next_table = table_after_classify(port)
     sent: Match = {f.IN_PORT: ofport, f.VLAN_VID: 0}
     classify = [load(NETWORK, network.tag), *([load(LEARN, 1)] if network.learn else [])]
     if source.outbound:
@@ -157,7 +164,8 @@ class Mirrors:
             return
         ports = {port.ofport: port for port in switch.ports}
         for mirror in mirrors:
-            target, sensor = mirror.target, mirror.target.pseudo_port
+            target = mirror.target
+            sensor = mirror.target.pseudo_port
             yield Part(sensor, (target, mirror.sensor_port, mirror.links), _transport_flows)
             for source in mirror.ports:
                 yield Part(source.ofport, (target, source, ports[source.ofport]), _port_flows)

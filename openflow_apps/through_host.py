@@ -27,7 +27,9 @@ REPLY = (0x28, 0x28)
 TO_GUARD = 1000
 """The lowest priority of this app in tables ct_from and ct_to. It is above all exemptions from ACLs."""
 
-REPLIES, FORWARDED, OUTSIDE = 300, 200, 50
+REPLIES = 300
+FORWARDED = 200
+OUTSIDE = 50
 """The priorities of the flows that let packets pass. `GuardRule` has those of the flows that drop."""
 
 _FAMILIES = {4: (f.ETH_TYPE_IPV4, f.IPV4_SRC, f.IPV4_DST), 6: (f.ETH_TYPE_IPV6, f.IPV6_SRC, f.IPV6_DST)}
@@ -70,7 +72,8 @@ def _passing_packets(uplink: GuardedExit) -> Iterator[tuple[int, Match]]:
 
 def _guard_flows(uplink: GuardedExit) -> Iterator[Flow]:
     port: Match = {OUT_PORT: uplink.ofport}
-    mark, guard = cookie(uplink.owner), uplink.guard
+    mark = cookie(uplink.owner)
+    guard = uplink.guard
     for priority, match in _passing_packets(uplink):
         yield flow(EXIT_GUARD, priority, {**port, **match}, (), NEXT, cookie=mark)
     closed = (GuardRule.PRIVATE, guard.private), (GuardRule.PEER, guard.peers), (GuardRule.OWN, guard.own)

@@ -112,7 +112,8 @@ class Underlay:
             yield from drop_forged_packets(switch.networks, switch.tunnel_guard)
         if switch.underlay is None:
             return
-        mark, (port, versions, udp_ports) = cookie(switch.owner), switch.underlay
+        mark = cookie(switch.owner)
+        (port, versions, udp_ports) = switch.underlay
         yield _OUT(mark, port=port)
         for version in versions:
             yield _NEIGHBOUR[version](mark, port=port)

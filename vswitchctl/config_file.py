@@ -80,7 +80,8 @@ def save(settings: Mapping[str, str], environment: MutableMapping[str, str]) -> 
     Raise OSError if the file cannot be written. If the file is disabled, only the environment changes.
     """
     environment.update({f"{PREFIX}{name.upper()}": value for name, value in settings.items()})
-    file, current = path(), read()
+    file = path()
+    current = read()
     changed = {name: value for name, value in settings.items() if current.get(name) != value}
     if file is None or not changed:
         return
@@ -109,7 +110,8 @@ def _setting_name(line: re.Match[str]) -> str:
 
 def replaced(environment: Mapping[str, str], names: Iterable[str]) -> list[str]:
     """Return the settings whose value in the environment differs from their value in the file."""
-    given, file = ((name, environment.get(f"{PREFIX}{name.upper()}")) for name in names), read()
+    given = ((name, environment.get(f"{PREFIX}{name.upper()}")) for name in names)
+    file = read()
     return [name for name, value in given if value and value != file.get(name)]
 
 

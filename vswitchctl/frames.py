@@ -18,7 +18,8 @@ MIN_FRAME_BYTES = 60
 _BROADCAST = b"\xff" * 6
 _ETH_TYPE_RARP = 0x8035
 
-_HOP_LIMIT, _ND_HOP_LIMIT = 64, 255
+_HOP_LIMIT = 64
+_ND_HOP_LIMIT = 255
 """The default hop limit is 64 (RFC 1700). Neighbour discovery requires 255 (RFC 4861)."""
 
 _DONT_FRAGMENT = 2
@@ -30,7 +31,8 @@ _ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
 _SOLICITED_NODE_PREFIX = bytes.fromhex("ff0200000000000000000001ff")
 """The IPv6 all-nodes multicast address and solicited-node prefix (RFC 4291 section 2.7.1)."""
 
-_ROUTER_FLAG, _OVERRIDE_FLAG = 4, 1
+_ROUTER_FLAG = 4
+_OVERRIDE_FLAG = 1
 """The Router and Override flags of an IPv6 neighbour advertisement (RFC 4861 section 4.4)."""
 
 
@@ -132,12 +134,11 @@ def _ip_frame(
 ) -> bytes:
     addresses = {"src": _format_ip(sender.ip), "dst": _format_ip(receiver.ip)}
     if len(sender.ip) == 4:
-        ethertype, header = (
-            ETH_TYPE_IP,
-            ipv4.ipv4(tos=tos, flags=_DONT_FRAGMENT, ttl=hop_limit, proto=protocol, **addresses),
-        )
+        ethertype = ETH_TYPE_IP
+        header = ipv4.ipv4(tos=tos, flags=_DONT_FRAGMENT, ttl=hop_limit, proto=protocol, **addresses)
     else:
-        ethertype, header = ETH_TYPE_IPV6, ipv6.ipv6(nxt=protocol, hop_limit=hop_limit, **addresses)
+        ethertype = ETH_TYPE_IPV6
+        header = ipv6.ipv6(nxt=protocol, hop_limit=hop_limit, **addresses)
     return ethernet_frame(sender.mac, receiver.mac, ethertype, _serialize(header, message))
 
 

@@ -58,7 +58,11 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-FLOOD_TO_SENDER, UNTRACKED_ICMP, TRACKED, UNTRACKABLE, DEFAULT = 130, 110, 100, 90, 0
+FLOOD_TO_SENDER = 130
+UNTRACKED_ICMP = 110
+TRACKED = 100
+UNTRACKABLE = 90
+DEFAULT = 0
 """The flow priorities in tables ct_from and ct_to, which send packets to conntrack.
 
 From highest to lowest, the flows match:
@@ -70,8 +74,15 @@ From highest to lowest, the flows match:
 - all remaining frames.
 """
 
-REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
-REVOKED, REFUSED_WITH_REPLY, REFUSED, RELATED, WITH_HELPER, ALLOWED = 100, 95, 90, 84, 81, 80
+REVOKED_WITH_REPLY = 120
+STATELESS_WITH_REPLY = 111
+STATELESS_REJECT = 110
+REVOKED = 100
+REFUSED_WITH_REPLY = 95
+REFUSED = 90
+RELATED = 84
+WITH_HELPER = 81
+ALLOWED = 80
 """The priorities of the flows that enforce ACL decisions (tables commit_from and commit_to).
 
 `_WITH_REPLY` means that the sender of a dropped packet gets a TCP reset or an ICMP error.

@@ -32,7 +32,12 @@ from vswitchctl.pipeline.registers import (
 )
 from vswitchctl.pipeline.tables import Table
 
-STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
+STATELESS = 65000
+INVALID = 32990
+ENDED = 32980
+REPLY = 32970
+STATEFUL = 32500
+OPEN = 100
 """The flow priorities in the ACL tables acl_from and acl_to.
 
 Stateless rules come first, then checks of the connection state, and then stateful rules. Each rule has its
@@ -45,7 +50,11 @@ DEFAULT_DENY = 1
 DEFERRED_DROP = 135
 """The priority at which tables commit_from and commit_to drop a packet with the bit `stateless_denied`."""
 
-NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
+NEW = 1
+EST = 2
+REL = 4
+RPL = 8
+INV = 16
 """The flag bits of the field ct_state. See ovs-fields(7)."""
 
 COMMITTED_MARK = Bits(f.CT_MARK, 4, 1, "ct_mark")
@@ -80,7 +89,9 @@ A TCP or UDP port range is matched with up to 16 bit masks, and each mask needs 
 
 _SET = Var("set")
 _CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position in (1, 2)}
-_DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE, Var("rule"))
+_DENY = load(DENIED, 1)
+_REJECT = load(REJECTED, 1)
+_NAME_RULE = load(PUNT_RULE, Var("rule"))
 
 
 class RuleTables(NamedTuple):
@@ -186,7 +197,8 @@ class _RuleFlowBuilder:
             yield from self._flows(match, terms, *self._outcome(log=self._rule.log))
 
     def _outcome(self, log: bool) -> tuple[list[Action], Table | None]:
-        side, rule = self._side, self._rule
+        side = self._side
+        rule = self._rule
         actions: list[Action] = [_DENY] if rule.stateful and not rule.allow else []
         goto: Table | None = side.next if rule.allow else None
         if rule.reject:
@@ -202,7 +214,8 @@ class _RuleFlowBuilder:
 
     def clause(self, base: Match, terms: _Terms, position: int) -> Iterable[Entry]:
         self.conjunctive = True
-        match, number = {**base, **terms.match}, self._rule.conjunction
+        match = {**base, **terms.match}
+        number = self._rule.conjunction
         return self._flows(match, terms, [_CLAUSES[position]], None, conjunction=number)
 
     def _flows(

@@ -21,7 +21,10 @@ from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.registers import NETWORK, ROUTED_DHCP
 from vswitchctl.pipeline.tables import NEXT, Table
 
-UNFILTERED, DECLARED_SERVER, THROUGH_GATEWAY, IN_SUBNET = 120, 119, 118, 117
+UNFILTERED = 120
+DECLARED_SERVER = 119
+THROUGH_GATEWAY = 118
+IN_SUBNET = 117
 """The priorities of the exemptions in tables ct_from and ct_to.
 
 The last three are for unicast DHCP. It is exempt if the server is declared, or else if the packet is not

@@ -43,25 +43,30 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-DROP_SILENTLY, RULES_CHECKED, FORGOTTEN = 132, 131, 130
+DROP_SILENTLY = 132
+RULES_CHECKED = 131
+FORGOTTEN = 130
 """The priorities of the flows that detect TCP connections that are missing from conntrack.
 
 The flows are in tables commit_from and commit_to. They override the flows that drop denied packets.
 """
 
-CLIENT_PORTS, SERVER_PORTS = (0x8000, 0x8000), (0, 0x8000)
+CLIENT_PORTS = (0x8000, 0x8000)
+SERVER_PORTS = (0, 0x8000)
 """Linux chooses client ports from 32768 (ip_local_port_range), and RFC 6335 section 6 from 49152."""
 
 FROM_SERVER = 88
 """The priority of the flows that pass an allowed segment of a server without making it the client."""
 
-RESET, CONFIRMED = 83, 82
+RESET = 83
+CONFIRMED = 82
 """The flow priorities for a TCP client's reply to a probe: RST (closed) or ACK (still open).
 
 These flows override the normal flows for allowed packets.
 """
 
-LOST, ALREADY_TRACKED = 111, 110
+LOST = 111
+ALREADY_TRACKED = 110
 """The priorities of the flows that add a lost TCP connection to conntrack again.
 
 In tables acl_set_from and acl_set_to, these flows override the per-port flows.
@@ -85,7 +90,10 @@ section 2.3 allows 1 GiB.
 Keep the offset below 2^30, so that it can be subtracted twice without wraparound.
 """
 
-_FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
+_FIN_SYN_RST_ACK = 0x17
+_SYN = 2
+_RST = 4
+_ACK = 16
 """The flag bits of the TCP header (RFC 9293 section 3.1)."""
 
 
@@ -204,7 +212,8 @@ def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
     If the ACL rules forbid the connection, send a TCP reset to the server instead.
     """
     segment = build_reverse_segment(packet.data)
-    denied, to_peer = packet.register(DENIED), packet.table == COMMIT_TO.id
+    denied = packet.register(DENIED)
+    to_peer = packet.table == COMMIT_TO.id
     port = packet.register(OUT_PORT) if to_peer else packet.in_port
     frame = reject(segment) if denied and segment is not None else segment
     if frame is None:

@@ -40,7 +40,8 @@ from vswitchctl.pipeline.tables import (
 MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
 """The ct_mark bits that are overwritten when a migrated VM's connection is recreated in conntrack."""
 
-ALLOW_TRANSFERRED, DROP_TRANSFERRED = 32995, 32994
+ALLOW_TRANSFERRED = 32995
+DROP_TRANSFERRED = 32994
 """The priorities of the ACL flows that handle the existing connections of a migrated VM.
 
 The switch checks these flows after the stateless rules, and before the normal flows for the conntrack state.

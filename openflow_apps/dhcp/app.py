@@ -30,7 +30,9 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-TO_SERVICE, FORWARD, DROP_OTHER = 123, 122, 121
+TO_SERVICE = 123
+FORWARD = 122
+DROP_OTHER = 121
 """The flow priorities in table arp_nd for frames to dnsmasq, the DHCP and DNS server.
 
 - `TO_SERVICE` is for requests that dnsmasq handles.
@@ -44,7 +46,9 @@ NOT_FORWARDED = 110
 These flows override the normal flows of table output.
 """
 
-UNREACHABLE, OWN_SOURCE, OTHER_SOURCE = 101, 100, 95
+UNREACHABLE = 101
+OWN_SOURCE = 100
+OTHER_SOURCE = 95
 """The priorities of the flows that filter the packets from the DHCP and DNS service.
 
 In table source_address, these flows override the default flows of port security.
@@ -157,7 +161,8 @@ def service_sources(service: SwitchService) -> Iterator[Flow]:
 
 def request_flows(service: SwitchService) -> Iterator[Flow]:
     """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service."""
-    mark, variables = cookie(service.owner), {"network": service.tag, "mac": service.mac}
+    mark = cookie(service.owner)
+    variables = {"network": service.tag, "mac": service.mac}
     for version in sorted({address.version for address in service.addresses}):
         for client in _CLIENTS[version]:
             yield client(mark, **variables)

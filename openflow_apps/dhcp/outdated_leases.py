@@ -19,7 +19,8 @@ from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import NETWORK, SCRATCH
 from vswitchctl.pipeline.tables import NEXT, PORT_SECURITY, SOURCE_ADDRESS
 
-ARP_FOR_SERVER, RENEWAL = 106, 80
+ARP_FOR_SERVER = 106
+RENEWAL = 80
 """The priorities of the flows that let a client with an outdated IP address renew its DHCP lease.
 
 These flows override the port security flows that drop spoofed packets.
@@ -81,7 +82,8 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
         for served in service.addresses
         if served.version == 4
     }
-    mark, shared = cookie(service.owner), {"network": service.tag, "learned": cookie(bridge, LEARNED_RULE)}
+    mark = cookie(service.owner)
+    shared = {"network": service.tag, "learned": cookie(bridge, LEARNED_RULE)}
     if not server_macs:
         return
     yield _RENEWAL(mark, network=service.tag)

@@ -36,14 +36,22 @@ from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, LAN_TO, OUTPUT, QOS_FR
 CCM_DESTINATION = 0x012320000030
 """The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
-HEARTBEAT, STRAY, ARP_OR_ND, TO_GATEWAY, DEFAULT = 130, 120, 110, 100, 0
+HEARTBEAT = 130
+STRAY = 120
+ARP_OR_ND = 110
+TO_GATEWAY = 100
+DEFAULT = 0
 """The flow priorities in table lan_from, which receives frames from a physical LAN.
 
 `HEARTBEAT` is for the CFM heartbeats that this host expects. `STRAY` is for dropping all other CFM
 heartbeats.
 """
 
-ANNOUNCED, REQUEST, REPLY, FROM_GATEWAY, PLAIN = 130, 120, 110, 100, 0
+ANNOUNCED = 130
+REQUEST = 120
+REPLY = 110
+FROM_GATEWAY = 100
+PLAIN = 0
 """The flow priorities in table lan_to, which sends frames to a physical LAN.
 
 - `ANNOUNCED`, `REQUEST` and `REPLY` are for the gateway's ARP and ND messages.
@@ -177,7 +185,8 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
     mark = cookie(gateway.owner)
     uplink = {"port": gateway.ofport, "network": gateway.tag}
     yield _TO_LOCAL_GATEWAY[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
-    tagged, macs = gateway.vid is not None, {"gateway": gateway.gateway, "mac": gateway.mac}
+    tagged = gateway.vid is not None
+    macs = {"gateway": gateway.gateway, "mac": gateway.mac}
     variables = {**uplink, **macs, **({} if gateway.vid is None else {"vid": VID_PRESENT | gateway.vid})}
     versions = {version for version, _ in gateway.addresses}
     yield _FRAMES[tagged](mark, **variables)

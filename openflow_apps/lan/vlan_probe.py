@@ -23,15 +23,19 @@ from vswitchctl.pipeline.punt import Opcode, PacketOut, punt
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
 
-PROBER, RESPONDER = 0x0E76 << 32, 0x0E77 << 32
+PROBER = 0x0E76 << 32
+RESPONDER = 0x0E77 << 32
 """The source MAC address prefixes of VLAN probes and of their replies.
 
 Both prefixes are locally administered. The remaining 32 bits of an address identify the uplink.
 """
 
-_PREFIX, _BOTH_PREFIXES = 0xFFFF << 32, 0xFFFE << 32
+_PREFIX = 0xFFFF << 32
+_BOTH_PREFIXES = 0xFFFE << 32
 
-OWN, STRAY, FORGED = 130, 120, 210
+OWN = 130
+STRAY = 120
+FORGED = 210
 """The priorities of the flows that handle VLAN probes.
 
 - `OWN` is for probes addressed to this uplink.
@@ -86,7 +90,8 @@ def _build_request(port: int, vid: int | None, station: int, peer_station: int) 
 
     The result is cached, because each health check sends the same probes.
     """
-    source, destination = (PROBER | station).to_bytes(6), (RESPONDER | peer_station).to_bytes(6)
+    source = (PROBER | station).to_bytes(6)
+    destination = (RESPONDER | peer_station).to_bytes(6)
     return frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid), encoded(output(port))
 
 

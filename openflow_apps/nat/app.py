@@ -75,7 +75,12 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-UNTRANSLATED, REPLIES, TO_OUTER, SINGLE, ANY, DEFAULT = 110, 110, 100, 100, 50, 0
+UNTRANSLATED = 110
+REPLIES = 110
+TO_OUTER = 100
+SINGLE = 100
+ANY = 50
+DEFAULT = 0
 """The flow priorities in the NAT tables.
 
 - `UNTRANSLATED` is for packets that conntrack did not translate.
@@ -97,7 +102,8 @@ The flow is in table l2_lookup.
 WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
-OUTER, SHARED_WITH_GATEWAY = 132, 395
+OUTER = 132
+SHARED_WITH_GATEWAY = 395
 """The priorities of the flows that route packets to a NAT router's outside address.
 
 Packets to a gateway are normally dropped. If NAT uses the gateway's address, it therefore needs the higher
@@ -158,7 +164,8 @@ def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     If several hosts share the outside LAN, the flows accept any source MAC address, because each host uses
     its own.
     """
-    mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
+    mark = cookie(router.owner)
+    variables = {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
         yield _LOOKUP_FROM_LAN(mark, **variables, router=router.router)
         return
@@ -208,7 +215,8 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
 
 def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
-    number, zone = router.router, router.zone
+    number = router.router
+    zone = router.zone
     floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
     for floating_ip in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
@@ -249,10 +257,8 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
     for address, length in router.prefixes:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
         shared = length == 32 and address not in router.single
-        priority, mac = (
-            SHARED_WITH_GATEWAY if shared else OUTER,
-            _translating_host_mac(router, address, length),
-        )
+        priority = SHARED_WITH_GATEWAY if shared else OUTER
+        mac = _translating_host_mac(router, address, length)
         # If a different host performs NAT for the destination address, relay the packet to that host.
         if mac and router.hops:
             to_uplink = load(OUT_PORT, router.hops[0].ofport), clear_in_port()

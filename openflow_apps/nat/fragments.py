@@ -31,10 +31,14 @@ REASSEMBLE = 90
 The switch checks for floating IPs first, then for fragments, and then for existing connections.
 """
 
-HOLD, OTHER_PASS, FORWARD, KNOWN = 120, 110, 100, 50
+HOLD = 120
+OTHER_PASS = 110
+FORWARD = 100
+KNOWN = 50
 """The flow priorities in table nat_fragments."""
 
-ANY_FRAGMENT, LATER_FRAGMENT = (1, 1), (3, 3)
+ANY_FRAGMENT = (1, 1)
+LATER_FRAGMENT = (3, 3)
 """The ip_frag values and masks for any fragment and for non-first fragments. See ovs-fields(7)."""
 
 _FIRST_PASS = Bits(f.PKT_MARK, 0, 1, "pkt_mark")

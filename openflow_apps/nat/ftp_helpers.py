@@ -20,7 +20,8 @@ from vswitchctl.pipeline.encode import Match, Template, flow
 from vswitchctl.pipeline.registers import NAT_IN_REPEATED, NAT_OUT_REPEATED, ZONE, Bits
 from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE, Table
 
-RELATED, OPENING_OFFSET = 190, 80
+RELATED = 190
+OPENING_OFFSET = 80
 """The priorities of the flows that make FTP and TFTP work through NAT.
 
 - `RELATED` is for data connections and ICMP errors.
@@ -29,7 +30,8 @@ RELATED, OPENING_OFFSET = 190, 80
 These flows override the flows that drop untranslated packets.
 """
 
-NEW_UNTRANSLATED, RELATED_UNTRANSLATED = (0x01, 0xD1), (0x04, 0xD4)
+NEW_UNTRANSLATED = (0x01, 0xD1)
+RELATED_UNTRANSLATED = (0x04, 0xD4)
 """The ct_state matches for new and for related packets that NAT has not translated yet.
 
 Each match is a (value, mask) pair, and excludes invalid packets. See ovs-fields(7).

@@ -44,14 +44,17 @@ from vswitchctl.pipeline.tables import (
 MAX_NEIGHBOURS = 4096
 """The guaranteed number of entries in a bridge's ARP cache for each NAT outside network."""
 
-TO_NEXT_HOP, TO_DECLARED, TO_SUBNET = 80, 70, 60
+TO_NEXT_HOP = 80
+TO_DECLARED = 70
+TO_SUBNET = 60
 """The priorities of the flows that deliver packets to a NAT router's outside subnet.
 
 The flows are in table nat_out_done. They override the default forwarding to the next hop, but not the flows
 for a router's own addresses.
 """
 
-LEARNING, RELAYED = 130, 91
+LEARNING = 130
+RELAYED = 91
 """The priorities of two ARP flows in table gateway.
 
 - `LEARNING` is for learning a neighbour's MAC address. It is the highest priority in the table.
@@ -61,7 +64,8 @@ LEARNING, RELAYED = 130, 91
 KNOWN = 100
 """The priority of the flows that forward a packet after the ARP cache lookup (table outer_known)."""
 
-_GATEWAY_ADDRESS, _NEIGHBOUR_ADDRESS = GATEWAY_WORDS[0], NEXT_HOP_WORDS[0]
+_GATEWAY_ADDRESS = GATEWAY_WORDS[0]
+_NEIGHBOUR_ADDRESS = NEXT_HOP_WORDS[0]
 _REQUEST = tenant_punt(Opcode.OUTER_NEIGHBOUR, OUTER_KNOWN)
 
 # Also learn the neighbour's switch port, because normal MAC learning ignores frames to a gateway.
@@ -171,7 +175,8 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):
-                exact, next_table = {**match, f.IPV4_DST: address}, NEXT_HOP if hop.asked else CT_TO
+                exact = {**match, f.IPV4_DST: address}
+                next_table = NEXT_HOP if hop.asked else CT_TO
                 yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, next_table, cookie=mark)
         for subnet, gateway in _subnets(network):
             actions = [

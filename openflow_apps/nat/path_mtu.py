@@ -23,7 +23,9 @@ from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut, continue_in, t
 from vswitchctl.pipeline.registers import NETWORK, NEXT_MTU, ROUTER, TOO_LARGE
 from vswitchctl.pipeline.tables import MTU, ROUTE
 
-_FLAGS, _CHECKSUM, _MORE_FRAGMENTS = ETHERNET + 6, ETHERNET + 10, 0x20
+_FLAGS = ETHERNET + 6
+_CHECKSUM = ETHERNET + 10
+_MORE_FRAGMENTS = 0x20
 """The positions of two IPv4 header fields in a frame, and the flag MF (RFC 791 section 3.1)."""
 
 

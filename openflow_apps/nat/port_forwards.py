@@ -26,7 +26,8 @@ from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_TARGET
 FORWARD = 100
 """The priority of a port forward's flows in the tables nat_in and nat_target."""
 
-WITH_HELPER, COMBINE = 101, 110
+WITH_HELPER = 101
+COMBINE = 110
 """The other flow priorities in table nat_target. Each bit of a share adds its position to `COMBINE`."""
 
 _NUMBER = Bits(f.METADATA, 0, 16, SCRATCH.name)

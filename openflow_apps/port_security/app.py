@@ -53,13 +53,24 @@ from vswitchctl.pipeline.fields import (
 )
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 
-DHCP_SERVER, DHCP_CLIENT = 67, 68
+DHCP_SERVER = 67
+DHCP_CLIENT = 68
 """The UDP ports of DHCP servers and clients (RFC 2131 section 4.1)."""
-DHCPV6_CLIENT, DHCPV6_SERVER = 546, 547
+DHCPV6_CLIENT = 546
+DHCPV6_SERVER = 547
 """The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
-EXEMPT, GUARDED, CHECKED, RESERVED, SELF_ASSIGNED, REFUSED, BPDU = 130, 120, 110, 108, 107, 105, 104
-KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
+EXEMPT = 130
+GUARDED = 120
+CHECKED = 110
+RESERVED = 108
+SELF_ASSIGNED = 107
+REFUSED = 105
+BPDU = 104
+KNOWN = 100
+NO_ADDRESS = 90
+SPOOFED = 50
+DEFAULT = 0
 """The flow priorities of port security, from highest to lowest.
 
 - `EXEMPT` allows authorised DHCP servers and routers.
@@ -74,7 +85,8 @@ KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
 - `SPOOFED` drops all remaining IP packets.
 """
 
-FROM_RESERVED, FROM_SELF_ASSIGNED = 70, 60
+FROM_RESERVED = 70
+FROM_SELF_ASSIGNED = 60
 """The priorities of the flows that check IPv6 link-local sources in table source_address.
 
 `FROM_RESERVED` drops reserved addresses such as fe80::1. `FROM_SELF_ASSIGNED` allows an address that the

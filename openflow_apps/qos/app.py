@@ -41,7 +41,10 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-FLOOD_TO_SENDER, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
+FLOOD_TO_SENDER = 110
+MARKED = 110
+LIMITED = 100
+DEFAULT = 0
 """The flow priorities in the QoS tables.
 
 - `FLOOD_TO_SENDER` is for the copy of a flooded frame that would return to its sender.
@@ -114,7 +117,8 @@ class _PortFlowBuilder:
         after_limits = STORM if limits.limits_groups else NEXT
         first_slot, second_slot = _used_slots(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
         next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
-        metered, queued = first_slot is not None, limits.queue > 0
+        metered = first_slot is not None
+        queued = limits.queue > 0
         queue = {"queue": limits.queue} if queued else {}
         if metered or queued or limits.limits_groups:
             yield self._metered(_limit_template(QOS_FROM, next_table, metered, queued), first_slot, **queue)

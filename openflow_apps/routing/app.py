@@ -65,22 +65,22 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-KNOWN_ADDRESS, TO_GATEWAY_MAC, DEFAULT = 100, 90, 0
+KNOWN_ADDRESS = 100
+TO_GATEWAY_MAC = 90
+DEFAULT = 0
 """The flow priorities in the OpenFlow table `gateway`.
 
 A match on a known IP address overrides a match on only the gateway's MAC address.
 """
 
-ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, LINK_ONLY, EXPIRED, PREFIX, UNROUTABLE = (
-    400,
-    390,
-    380,
-    379,
-    378,
-    370,
-    100,
-    50,
-)
+ECHO = 400
+OWN = 390
+TO_MARTIAN = 380
+FROM_MARTIAN = 379
+LINK_ONLY = 378
+EXPIRED = 370
+PREFIX = 100
+UNROUTABLE = 50
 """The flow priorities in table route.
 
 A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
@@ -357,9 +357,11 @@ def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
         prefix_match = _match_prefix(router.number, route.version, route.prefix)
         actions = _enter_network(route.tag, route.gateway)
         if route.floating:
-            actions, next_table = [*actions, *load_virtual_ip(route.version, route.floating)], FLOATING
+            actions = [*actions, *load_virtual_ip(route.version, route.floating)]
+            next_table = FLOATING
         else:
-            actions, next_table = [*actions, set_field(f.ETH_DST, route.mac)], L2_LOOKUP
+            actions = [*actions, set_field(f.ETH_DST, route.mac)]
+            next_table = L2_LOOKUP
         yield from _route_flows(
             route.mtu, prefix_match, actions, next_table, cookie(router.owner, route.number)
         )

@@ -32,7 +32,8 @@ from vswitchctl.pipeline.tables import (
     NEXT,
 )
 
-DECLARED, RANGE = 100, 90
+DECLARED = 100
+RANGE = 90
 """The priorities of the flows that look up the MAC address of a virtual IP.
 
 A flow for a single address overrides a flow for an address range.
@@ -44,7 +45,8 @@ UNDECLARED = 90
 If no interface has a packet's destination as its fixed IP address, this flow looks for a matching virtual IP.
 """
 
-TO_GATEWAY, ANNOUNCED = 96, 95
+TO_GATEWAY = 96
+ANNOUNCED = 95
 """The priorities of the flows that learn the MAC addresses of virtual IPs.
 
 They rank above the gateway's default flows, and below its ARP and ND responders.
@@ -192,7 +194,8 @@ def source_flows(source: FloatingSource) -> Iterator[Flow]:
     }
     entity = Section.NETWORKS.part(str(source.tag), f"{source.mac:x}")
     learned = cookie(Owner(source.owner.topology, entity), LEARNED_RULE)
-    learn_actions, mark = _LEARNING[source.version], cookie(source.owner)
+    learn_actions = _LEARNING[source.version]
+    mark = cookie(source.owner)
     yield Template(GATEWAY, ANNOUNCED, match, learn_actions, L2_LEARNING)(mark, learned=learned)
     match[f.ETH_DST] = source.gateway
     learn_and_broadcast = [*learn_actions, set_field(f.ETH_DST, _BROADCAST)]

@@ -33,20 +33,26 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-REACHABLE_TIMEOUT, UNUSED_MAC_TIMEOUT = 30, 14400
+REACHABLE_TIMEOUT = 30
+UNUSED_MAC_TIMEOUT = 14400
 """The seconds until a learned MAC address becomes stale, and until an unused one is deleted.
 
 The first value is REACHABLE_TIME from RFC 4861 section 10. The second is the usual ARP timeout of routers.
 """
 
-UNKNOWN, STALE, REACHABLE = 0, 1, 2
+UNKNOWN = 0
+STALE = 1
+REACHABLE = 2
 """The states of a next hop's entry in the neighbour cache.
 
 Each value is also a flow priority, so a reachable entry overrides a stale entry.
 """
 
 KNOWN = 100
-WITHOUT_MAC_OPTION, LEARN_FROM_REQUEST, LEARN_FROM_REPLY, LEARN_FROM_OTHER = 123, 122, 121, 120
+WITHOUT_MAC_OPTION = 123
+LEARN_FROM_REQUEST = 122
+LEARN_FROM_REPLY = 121
+LEARN_FROM_OTHER = 120
 """The priorities of the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 
 In table gateway, they override the gateway's normal flows.

@@ -60,7 +60,9 @@ SOLICITED_OVERRIDE = 0x60000000
 TARGET_LINK_LAYER = 2
 """The type of the ND option that contains the target's MAC address (RFC 4861 section 4.6.1)."""
 
-MUST_FLOOD, KNOWN, DEFAULT = 110, 100, 0
+MUST_FLOOD = 110
+KNOWN = 100
+DEFAULT = 0
 """The flow priorities of ARP and ND suppression.
 
 `MUST_FLOOD` is for requests that must not be suppressed, such as ARP probes. `KNOWN` is for requests for an

@@ -56,7 +56,10 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-KNOWN, FLOODED, UNKNOWN, DEFAULT = 100, 90, 10, 0
+KNOWN = 100
+FLOODED = 90
+UNKNOWN = 10
+DEFAULT = 0
 """The base flow priorities for MAC address lookup and flooding.
 
 - `KNOWN` is for MAC addresses that the topology declares.

@@ -25,7 +25,11 @@ from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
-INVALID, DUPLICATE, KNOWN, UNKNOWN, DEFAULT = 120, 110, 100, 10, 0
+INVALID = 120
+DUPLICATE = 110
+KNOWN = 100
+UNKNOWN = 10
+DEFAULT = 0
 """The flow priorities in table l2_learning, which checks a frame's source MAC address.
 
 - `INVALID` is for multicast addresses.

@@ -57,7 +57,9 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-SPECIAL_FRAME, KNOWN, DEFAULT = 110, 100, 0
+SPECIAL_FRAME = 110
+KNOWN = 100
+DEFAULT = 0
 """The priorities of the per-port flows.
 
 `SPECIAL_FRAME` is for BPDUs and double-tagged frames. `KNOWN` is for a port's normal traffic.
@@ -176,7 +178,8 @@ def _vlan_interface_flows(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow
 
     Frames are tagged on the parent network device and untagged on the patch port.
     """
-    mark, vid = cookie(port.owner), VID_PRESENT | vlan.vid
+    mark = cookie(port.owner)
+    vid = VID_PRESENT | vlan.vid
     yield _CLASSIFY_TAGGED(mark, device=vlan.device, vid=vid, far=vlan.far)
     yield _CLASSIFY_RETURNED(mark, far=vlan.far, vid=vid, device=vlan.device)
     yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
@@ -187,7 +190,8 @@ def _bpdu_flow(port: SwitchPort) -> Flow:
 
     BPDUs are untagged, so the flow forwards them only if the uplink carries an untagged network.
     """
-    mark, learned = cookie(port.owner), cookie(port.owner, LEARNED_RULE)
+    mark = cookie(port.owner)
+    learned = cookie(port.owner, LEARNED_RULE)
     untagged = next((membership for membership in port.memberships if membership.vid is None), None)
     if untagged is None:
         return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)

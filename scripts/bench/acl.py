@@ -188,7 +188,8 @@ def timed(work: Callable[[], object], rounds: int, before: Callable[[], object] 
 def measure(ports: int, rounds: int, applies: int, changes: int) -> dict[str, Any]:
     with site() as running:
         bench = Bench(running, ports)
-        began, spent = time.perf_counter(), bench.spent()
+        began = time.perf_counter()
+        spent = bench.spent()
         bench.put(bench.topology)
         found: dict[str, Any] = {"first_apply_s": time.perf_counter() - began}
         found["first_daemon_s"], found["first_servers_s"] = map(sub, bench.spent(), spent)
@@ -265,7 +266,8 @@ def main() -> None:
     figures["ovn"] = version or "not installed"
     figures["ports"] = "OpenFlow numbers without devices, on datapath dummy"
     figures["python"] = f"{platform.python_version()} {sys.executable}"
-    small, large = min(by_size), max(by_size)
+    small = min(by_size)
+    large = max(by_size)
     ratios = {}
     if small < large:
         ratios[f"change_{large}_vs_{small}"] = by_size[large]["change_ms"] / by_size[small]["change_ms"]

@@ -26,7 +26,8 @@ from run import Failed, run
 
 from vswitchctl import __version__
 
-BEGIN, END = "<!-- scripts/bench/all writes from here -->", "<!-- to here -->"
+BEGIN = "<!-- scripts/bench/all writes from here -->"
+END = "<!-- to here -->"
 HEAD = "| Measurement | Benchmark | vswitchctl | Other tool | Floor |\n" + "| --- " * 5 + "|\n"
 
 

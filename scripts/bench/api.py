@@ -163,7 +163,8 @@ def main() -> None:
 def _measure(
     bench: Bench, running: Site, clients: ProcessPoolExecutor, asked: argparse.Namespace
 ) -> dict[str, Any]:
-    applied, empty = estate(asked.ports), peak_mb(running)
+    applied = estate(asked.ports)
+    empty = peak_mb(running)
     _apply(running, applied)
     figures: dict[str, Any] = {"flows": running.client.hosts()[0].flows, "rss_empty_mb": empty}
     works: dict[str, Callable[[], object]] = {
@@ -203,7 +204,8 @@ def _while_applying(
     running: Site, topology: Topology, clients: ProcessPoolExecutor, reads: int
 ) -> tuple[list[float], int]:
     """Times of small reads, and how many applies were done meanwhile."""
-    ended, done = threading.Event(), 0
+    ended = threading.Event()
+    done = 0
 
     def apply() -> None:
         nonlocal done

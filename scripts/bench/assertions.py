@@ -48,7 +48,8 @@ def rules(number: int) -> list[dict[str, Any]]:
 
 
 def assertions() -> dict[str, list[dict[str, Any]]]:
-    everyone, ssh = {"tenant": "bench"}, {"protocol": "tcp", "ports": 22}
+    everyone = {"tenant": "bench"}
+    ssh = {"protocol": "tcp", "ports": 22}
     return {
         "never": [
             {"from": everyone, "to": everyone, **ssh},
@@ -122,7 +123,8 @@ def write_seconds(file: Path, request: Callable[[int], ChangeRequest], rounds: i
     """Return the median time of a series of writes, each of which starts from the result of the last."""
     document = load(file)
     first = DocumentRequest(TopologyDocument(topology=document.require(), sources=document.sources))
-    stored, times = prepare(first, Basis(absent("bench"))).after, []
+    stored = prepare(first, Basis(absent("bench"))).after
+    times = []
     for number in range(rounds):
         started = time.process_time()
         stored = prepare(request(number), Basis(replace(stored, generation=1))).after
@@ -135,7 +137,8 @@ def main() -> None:
     parser.add_argument("--vms", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=5)
     arguments = parser.parse_args()
-    figures, plain = {}, topology(arguments.vms)
+    figures = {}
+    plain = topology(arguments.vms)
     with tempfile.TemporaryDirectory() as directory:
         for name, document in (("without", plain), ("with", plain | {"expect": assertions()})):
             file = Path(directory, f"{name}.yaml")

@@ -41,7 +41,8 @@ def rss_mb() -> float:
 def timed(work: Callable[[], FlowTable]) -> tuple[float, float, int]:
     """(seconds by the clock, seconds of this process, flows)."""
     gc.collect()
-    began, own = time.perf_counter(), time.process_time()
+    began = time.perf_counter()
+    own = time.process_time()
     flows = len(work())
     return time.perf_counter() - began, time.process_time() - own, flows
 
@@ -57,7 +58,8 @@ def main() -> None:
     parser.add_argument("--ports", type=int, default=10_000)
     parser.add_argument("--rounds", type=int, default=5)
     arguments = parser.parse_args()
-    apps, declared = load_apps(), stored(estate(arguments.ports))
+    apps = load_apps()
+    declared = stored(estate(arguments.ports))
     facts = Facts({}, False)
     facts = with_placeholder_ofports(compile_topology(declared, facts, apps), facts)
     before = rss_mb()
@@ -66,7 +68,8 @@ def main() -> None:
         return TopologyCompiler(apps).compile(declared, facts).flows[BRIDGE].whole
 
     rounds = [timed(compiled) for _ in range(arguments.rounds)]
-    most, table = rss_mb(), compiled()
+    most = rss_mb()
+    table = compiled()
     floors = [timed(lambda: copied(table)) for _ in range(arguments.rounds)]
     seconds, own, flows = (statistics.median(column) for column in zip(*rounds, strict=True))
     floor = statistics.median(found[1] for found in floors)

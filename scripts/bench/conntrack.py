@@ -47,7 +47,8 @@ COUNTS = [10, 1_000, 10_000]
 def connection(number: int) -> Connection:
     own, net = ("fd00:1::2", "fd00:2::") if number % 2 else ("10.1.0.2", "10.2.0.")
     peer = f"{net}{number % 200 + 1}"
-    there, back = Ends(own, peer, 1024 + number, 443), Ends(peer, own, 443, 1024 + number)
+    there = Ends(own, peer, 1024 + number, 443)
+    back = Ends(peer, own, 443, 1024 + number)
     return Connection("udp" if number % 4 == 3 else "tcp", there, back, mark=FROM_PORT)
 
 
@@ -62,7 +63,8 @@ class Clock:
 
     def cpu(self, name: str) -> dict[str, float]:
         """Milliseconds, until now."""
-        own, ovs = time.process_time_ns() - self._began[0], self._ovs() - self._began[1]
+        own = time.process_time_ns() - self._began[0]
+        ovs = self._ovs() - self._began[1]
         return {f"{name}_cpu_ms": (own + ovs) / 1e6, f"{name}_ovs_ms": ovs / 1e6}
 
     def _ovs(self) -> int:

@@ -75,7 +75,9 @@ def measure(members: list[Machine], change: Callable[[], httpx.Response]) -> dic
 
     timer_ms = raft_status(members[0]).election_timer_ms
     servers = [pid for member in members for pid in processes_beside(member.pid or 0, {"ovsdb-server"})]
-    first_term, first_cpu, finished = term(), {pid: cpu_seconds(pid) for pid in servers}, threading.Event()
+    first_term = term()
+    first_cpu = {pid: cpu_seconds(pid) for pid in servers}
+    finished = threading.Event()
     with ThreadPoolExecutor() as threads:
         stalls = [threads.submit(longest_stall, member, finished) for member in members]
         try:
@@ -97,7 +99,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--vms", type=int, nargs="+", default=[1000, 10_000])
     sizes = parser.parse_args().vms
-    figures, path = {}, f"/topologies/{site_topology.NAME}?wait=0"
+    figures = {}
+    path = f"/topologies/{site_topology.NAME}?wait=0"
     with tempfile.TemporaryDirectory(prefix="vb") as directory:
         file = Path(directory, "members.yaml")
         file.write_text(

@@ -12,7 +12,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 
 NAME = "estate"
-NETWORKS, RULES = 10, 20
+NETWORKS = 10
+RULES = 20
 """Networks, each of its own tenant with an ACL of its own; and rules of each ACL."""
 
 GROUP = 20
@@ -29,7 +30,8 @@ def document(ports: int) -> dict[str, Any]:
     nodes: dict[str, Any] = {BRIDGE: {"kind": "bridge", "datapath": "netdev"}}
     links = []
     for number in range(ports):
-        network, host = number % NETWORKS, number // NETWORKS
+        network = number % NETWORKS
+        host = number // NETWORKS
         name = f"n{number}"
         interface = {
             "network": f"net{network}",
@@ -103,5 +105,6 @@ def rules(network: int, port: int = 8000) -> list[dict[str, Any]]:
 
 
 def stored(topology: Topology, generation: int = 1) -> Stored:
-    tags, zones = allocate_tags(topology, {}), allocate_zones(topology, {}, ())
+    tags = allocate_tags(topology, {})
+    zones = allocate_zones(topology, {}, ())
     return Stored(topology, generation, tags, zones=zones)

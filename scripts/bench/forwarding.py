@@ -158,14 +158,17 @@ def main() -> None:
         results = {kind: measure(paths, KINDS[kind], asked.rounds, asked.seconds) for kind in asked.kinds}
         if asked.flows:
             print_flows(labs)
-    figures, ratios = dict[str, float](), dict[str, float]()
+    figures = dict[str, float]()
+    ratios = dict[str, float]()
     for kind, rates in results.items():
         between = "_connects_" if kind == "connects" else "_"
         for name in asked.only:
             figures[f"{name}_{kind}"] = round(median(rates[name]))
             for peer in (*PEERS[name], *([f"commit {name}"] if asked.commit else [])):
                 shares = [ours / theirs for ours, theirs in zip(rates[name], rates[peer], strict=True)]
-                share, (low, high), word = median(shares), confidence_interval(shares), peer.split()[0]
+                share = median(shares)
+                (low, high) = confidence_interval(shares)
+                word = peer.split()[0]
                 print(
                     f"{name:>6} {median(rates[name]):7.0f} {kind:8} {peer:>16} {median(rates[peer]):7.0f}"
                     f"   {share:.2f} ({low:.2f} to {high:.2f})"

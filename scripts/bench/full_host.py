@@ -48,17 +48,21 @@ from tests.support.waiting import until
 from vswitchctl.lab.lab import API_SOCKET
 
 VSWITCHCTL = str(Path(sys.executable).with_name("vswitchctl"))
-SOURCE, TARGET = "hv1", "hv2"
+SOURCE = "hv1"
+TARGET = "hv2"
 MIDDLE = 100
 """A host with more VMs is also measured with this many."""
 
-IDLE_WINDOW, IDLE_SHARE, MAX_IDLE_WINDOWS = 0.25, 0.01, 400
+IDLE_WINDOW = 0.25
+IDLE_SHARE = 0.01
+MAX_IDLE_WINDOWS = 400
 """Processes are idle if they use less than this share of a core for this many seconds."""
 
 HEALTH_CACHE_SECONDS = 1.0
 """The daemon reuses the result of a health check for this long, which would make a command look cheaper."""
 
-STORM_PING_INTERVAL, MIGRATION_PING_INTERVAL = 0.05, 0.001
+STORM_PING_INTERVAL = 0.05
+MIGRATION_PING_INTERVAL = 0.001
 
 Figures = dict[str, float]
 
@@ -116,8 +120,10 @@ def await_idle(pids: Sequence[int]) -> None:
 
 def cost_of(host: Host, action: Callable[[], object]) -> Cost:
     """Return the CPU time from an action until the host is idle."""
-    pids, switch = host.controllers(), host.switch()
-    before, switch_before = cpu_seconds(*pids), cpu_seconds(switch)
+    pids = host.controllers()
+    switch = host.switch()
+    before = cpu_seconds(*pids)
+    switch_before = cpu_seconds(switch)
     action()
     await_idle(pids)
     return Cost(1000 * (cpu_seconds(*pids) - before), 1000 * (cpu_seconds(switch) - switch_before))
@@ -171,10 +177,12 @@ def measure_idle(host: Host, seconds: float) -> Figures:
 
 def measure_migration(host: OwnHost, vm: Vm, rounds: int) -> Figures:
     """Migrate a VM to the second host and back several times, and measure the way there."""
-    lab, addresses = host.lab, host.addresses([vm])
+    lab = host.lab
+    addresses = host.addresses([vm])
     add_neighbours(host.probe, addresses)
     host.domains.resume(vm)
-    costs, delays = [], []
+    costs = []
+    delays = []
     with Pauses(lab, (SOURCE, TARGET)) as pauses:
         for _ in range(rounds):
             await_idle(host.controllers())
@@ -192,7 +200,8 @@ def measure_storm(host: Host, vms: Sequence[Vm]) -> Figures:
     addresses = host.addresses(vms)
     add_neighbours(host.probe, addresses)
     await_idle(host.controllers())
-    requested, started = dict[Vm, float](), dict[Vm, float]()
+    requested = dict[Vm, float]()
+    started = dict[Vm, float]()
     with Pings(host.probe, host.machine, addresses, STORM_PING_INTERVAL) as pings:
 
         def start(vm: Vm) -> None:

@@ -22,8 +22,10 @@ from usage import processes_beside
 from vswitchctl.lab.machine import Machine
 
 SUBNET = IPv4Network("10.9.0.0/22")
-GATEWAY, PROBE_ADDRESS = SUBNET[1], SUBNET[2]
-GATEWAY_MAC, PROBE_MAC = "02:00:00:00:00:01", "02:00:00:00:00:02"
+GATEWAY = SUBNET[1]
+PROBE_ADDRESS = SUBNET[2]
+GATEWAY_MAC = "02:00:00:00:00:01"
+PROBE_MAC = "02:00:00:00:00:02"
 
 
 class OvnHost:

@@ -23,7 +23,9 @@ PROBE = "probe"
 
 PATIENCE = 120.0
 
-_IPV4, _PROTOCOL, _ICMP_TYPE = b"\x08\x00", 23, 34
+_IPV4 = b"\x08\x00"
+_PROTOCOL = 23
+_ICMP_TYPE = 34
 """The EtherType, and two offsets in a frame whose IPv4 header has no options (RFC 791 and RFC 792)."""
 
 _ECHO_REQUEST = 8

@@ -41,8 +41,10 @@ from tests.support.soak import documents, edits, steps
 from tests.support.soak.generator import Generator
 from vswitchctl.lab.lab import API_SOCKET
 
-HOST, NAME = "hv1", documents.SECOND
-STATE, RUN = "/var/lib/vswitchctl", "/run/vswitchctl"
+HOST = "hv1"
+NAME = documents.SECOND
+STATE = "/var/lib/vswitchctl"
+RUN = "/run/vswitchctl"
 MAX_NODES = 6
 EDITS_PER_TENANT = 100
 SAMPLES = 80
@@ -118,7 +120,8 @@ def measure(directory: Path, count: int) -> list[dict[str, int]]:
     document = documents.repair(documents.first_document(NAME) | {"hosts": [HOST]})
     file = directory / f"{NAME}.yaml"
     file.write_text(file_text(document, 0))
-    samples, start = [], time.monotonic()
+    samples = []
+    start = time.monotonic()
     with Lab(file).running() as lab, rest(lab.machine(HOST).path(API_SOCKET)) as api:
         for number in range(1, count + 1):
             era, place = divmod(number, EDITS_PER_TENANT)

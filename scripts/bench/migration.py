@@ -60,7 +60,8 @@ def declare_others(lab: GuestLab, count: int) -> None:
     document = yaml.safe_load(lab.file.read_text())
     document["networks"]["others"] = {"tenant": "red", "subnets": ["10.64.0.0/16"]}
     for number in range(count):
-        name, mac = f"other{number}", f"52:54:00:bb:{number >> 8:02x}:{number & 255:02x}"
+        name = f"other{number}"
+        mac = f"52:54:00:bb:{number >> 8:02x}:{number & 255:02x}"
         nic = {"network": "others", "ip": "auto", "acls": "opens"}
         document["nodes"][name] = {"kind": "vm", "tenant": "red", "domain": name, "interfaces": {mac: nic}}
         document["links"].append({"ends": [f"{name}:{mac}", f"br-{number % 3 + 1}"]})

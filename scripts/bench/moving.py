@@ -246,12 +246,14 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
         lab.migrate(way.domain, source, target)
         if not way.carried:
             pauses.forget(target)  # what came after it had resumed
-        stopped, resumed = pauses.wait(source, "STOP", began), pauses.wait(target, "RESUME", began)
+        stopped = pauses.wait(source, "STOP", began)
+        resumed = pauses.wait(target, "RESUME", began)
         # TCP asks again after at most as long again as it has heard nothing: RFC 6298 section 5.5.
         survived = tuple(connections.alive(target, 2 + 3 * (resumed - stopped)))
         probes.send_signal(signal.SIGTERM)
         said = json.loads(probes.stdout.read() if probes.stdout else "")
-    sent, answered = said["sent"], Counter(number for number, _ in said["answers"])
+    sent = said["sent"]
+    answered = Counter(number for number, _ in said["answers"])
     got = [sent[number] / 1e9 for number in sorted(answered)]
     first = next(when for when in got if when > stopped)
     return Move(

@@ -39,7 +39,8 @@ def sent(to: socket.socket) -> bool:
 def main(address: str, port: int) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as device:
         set_tx_checksum(device.fileno(), "eth0", on=False)  # the userspace datapath does not make it good
-    server, into = listener(socket.AF_INET, socket.SOCK_STREAM, 5000), forwarded(address, port)
+    server = listener(socket.AF_INET, socket.SOCK_STREAM, 5000)
+    into = forwarded(address, port)
     connections: list[socket.socket] = []
     print("ready", flush=True)
     while True:

@@ -100,7 +100,8 @@ class Ovn:
 
     def _start_database(self, name: str) -> None:
         self.run("mkdir", "-p", str(self.directory))
-        file, socket = f"{self.directory}/{name}.db", f"unix:{self.directory}/{SOCKETS[name]}"
+        file = f"{self.directory}/{name}.db"
+        socket = f"unix:{self.directory}/{SOCKETS[name]}"
         self.run("ovsdb-tool", "create", file, SCHEMAS[name])
         self.start_daemon(
             "ovsdb-server", f"--unixctl={self.directory}/{name}.ctl", f"--remote=p{socket}", file
@@ -250,7 +251,8 @@ def _mac(number: int) -> str:
 
 
 def _ips(number: int) -> str:
-    network, host = number % NETWORKS, number // NETWORKS
+    network = number % NETWORKS
+    host = number // NETWORKS
     return f"10.{network}.{host // 250}.{host % 250 + 2} fd00:{network}::{host + 2:x}"
 
 

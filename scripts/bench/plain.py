@@ -45,7 +45,8 @@ def lay(lab: GuestLab) -> None:
         made = ["add-br", BRIDGE, "--", "set", "bridge", BRIDGE, "datapath_type=netdev"]
         for other, far in ADDRESSES.items():
             if (other == PEER) != (host == PEER):
-                port, ends = f"plain-{other}", (f"options:local_ip={address}", f"options:remote_ip={far}")
+                port = f"plain-{other}"
+                ends = (f"options:local_ip={address}", f"options:remote_ip={far}")
                 made += ["--", "add-port", BRIDGE, port]
                 made += ["--", "set", "interface", port, "type=vxlan", *ends, "options:key=7"]
         lab.run(host, "ovs-vsctl", *made)

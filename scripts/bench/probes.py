@@ -16,7 +16,8 @@ import sys
 import time
 
 INTERVAL = 1_000_000
-ECHO, ANSWER = 8, 0
+ECHO = 8
+ANSWER = 0
 """Types: RFC 792."""
 OURS = 0x7673
 WAITING = 2**24
@@ -30,7 +31,8 @@ SO_TIMESTAMPNS = 35
 
 
 def question(number: int) -> bytes:
-    low, high = number & 0xFFFF, number >> 16
+    low = number & 0xFFFF
+    high = number >> 16
     total = (ECHO << 8) + OURS + low + high
     total = (total & 0xFFFF) + (total >> 16)
     total = (total & 0xFFFF) + (total >> 16)

@@ -47,10 +47,13 @@ from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 
-BRIDGE, NAME = "rs-br", "resync"
+BRIDGE = "rs-br"
+NAME = "resync"
 ONE = End("rs-one", "10.88.0.1", "fd00:88::1")
 TWO = End("rs-two", "10.88.0.2", "fd00:88::2")
-ACLS, RULES, PEERS = 12, 17, 500
+ACLS = 12
+RULES = 17
+PEERS = 500
 """Each of 204 rules costs 500 clauses for its subnets, two for its ports and one for its verdict."""
 
 SECONDS = 300.0

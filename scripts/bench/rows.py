@@ -71,7 +71,8 @@ def empty(_: Figures) -> str:
 
 
 def _restart(figures: Figures) -> str:
-    lost, lost_when_idle = figures["resync.probes_lost"], figures["resync.idle_lost"]
+    lost = figures["resync.probes_lost"]
+    lost_when_idle = figures["resync.idle_lost"]
     comparison = f" ({lost_when_idle} without a restart)" if lost else ""
     elapsed = format_duration(figures["resync.in_sync_s"] * 1000)
     return f"{elapsed}, with {lost} of {figures['resync.probes']:,} packets lost{comparison}"
@@ -83,7 +84,8 @@ def _ovn_restart(figures: Figures) -> str:
 
 
 def _namespaces(work: str, command: str) -> Row:
-    result, shell = f"topology.{command}_seconds", f"topology.shell_{command}_seconds"
+    result = f"topology.{command}_seconds"
+    shell = f"topology.shell_{command}_seconds"
     return Row(
         work,
         "topology",

@@ -87,11 +87,13 @@ def work_after(pid: int, change: Callable[[], None]) -> tuple[float, float]:
     first = cpu_seconds(pid)
     change()
     began = last = time.monotonic()
-    before, worked = first, first
+    before = first
+    worked = first
     while (now := time.monotonic()) < last + QUIET:
         used = cpu_seconds(pid)
         if used - before > TWITCH:
-            worked, last = used, now
+            worked = used
+            last = now
         before = used
         time.sleep(LOOK)
     return last - began, worked - first
@@ -171,7 +173,8 @@ def measure(there: Database, hosts: int, settings: Settings, rounds: int) -> dic
 
 def write_seconds(there: Database, hosts: int) -> float:
     """A topology more, stored as the API does, and removed again."""
-    intent, topology = IntentDatabase(there.remote, host="elsewhere", timeout=SECONDS), world(hosts // HOSTS)
+    intent = IntentDatabase(there.remote, host="elsewhere", timeout=SECONDS)
+    topology = world(hosts // HOSTS)
     try:
         intent.read()
         request = DocumentRequest(TopologyDocument(topology=topology), is_checked=False)
@@ -220,7 +223,8 @@ def swallow(client: socket.socket) -> None:
 
 def port_add_seconds(rounds: int) -> list[float]:
     """An endpoint more on the second of three hosts, asked of the first, until all three have it."""
-    file, name = ROOT / "topologies" / "three-hosts.yaml", f"bench-{os.getpid()}"
+    file = ROOT / "topologies" / "three-hosts.yaml"
+    name = f"bench-{os.getpid()}"
     lab = [sys.executable, "-m", "vswitchctl.cli.main", "lab"]
     document = yaml.safe_load(file.read_text())
     try:
@@ -277,7 +281,8 @@ def main() -> None:
     parser.add_argument("--hosts", type=int, nargs="+", default=SIZES, help=f"multiples of {HOSTS}, from 10")
     arguments = parser.parse_args()
     figures: dict[str, Any] = worlds(list(arguments.hosts), arguments.rounds)
-    small, large = min(arguments.hosts), max(arguments.hosts)
+    small = min(arguments.hosts)
+    large = max(arguments.hosts)
     if small < large:
         grown = figures[f"rss_mb_{large}"] - figures[f"rss_mb_{small}"]
         figures["kb_per_remote_port"] = grown * 1024 / ((large - small) * PORTS)

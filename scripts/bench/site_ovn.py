@@ -88,7 +88,8 @@ class OvnSite:
         name = f"hv{number}"
         host = Ovn(directory / name, ("nsenter", f"--net=/run/netns/{name}"))
         self._stack.callback(host.stop)
-        address, cluster = f"192.0.2.{number}", self._cluster
+        address = f"192.0.2.{number}"
+        cluster = self._cluster
         if cluster is None:
             host.start_host(self._central, name, address)
         else:
@@ -120,7 +121,8 @@ class OvnSite:
         ).strip()
 
     def _port(self, endpoint: Endpoint) -> list[Command]:
-        addresses, row = json.dumps(f"{endpoint.mac} {endpoint.ip}"), f"@{endpoint.name}"
+        addresses = json.dumps(f"{endpoint.mac} {endpoint.ip}")
+        row = f"@{endpoint.name}"
         columns = (
             f"name={endpoint.name}",
             f"addresses={addresses}",
@@ -147,7 +149,8 @@ def _switch(name: str, vlan: int) -> Iterator[Command]:
 
 
 def _router_port(router: str, switch: str, mac: str, address: str) -> Iterator[Command]:
-    router_port, switch_port = f"{router}-to-{switch}", f"{switch}-to-{router}"
+    router_port = f"{router}-to-{switch}"
+    switch_port = f"{switch}-to-{router}"
     yield "lrp-add", router, router_port, mac, address
     yield "lsp-add", switch, switch_port
     yield "lsp-set-type", switch_port, "router"

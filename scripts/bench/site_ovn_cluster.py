@@ -100,7 +100,8 @@ class OvnCluster:
     def _start_member(self, central: Ovn, number: int, database: str) -> None:
         """Start a server, and wait until it has joined its cluster."""
         name, client_port, raft_port = DATABASES[database]
-        file, socket = f"{central.directory}/{database}.db", f"unix:{central.directory}/{SOCKETS[database]}"
+        file = f"{central.directory}/{database}.db"
+        socket = f"unix:{central.directory}/{SOCKETS[database]}"
         own, first = (f"ssl:{_address(host)}:{raft_port}" for host in (number, 1))
         if number == 1:
             timer = f"--election-timer={ELECTION_TIMER_MS}"

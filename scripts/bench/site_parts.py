@@ -92,7 +92,8 @@ def site() -> Iterator[Site]:
     """Everything running, and ended and removed afterwards."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vb")))
-        rundir, reads = directory / "ovs", directory / "reads"
+        rundir = directory / "ovs"
+        reads = directory / "reads"
         rundir.mkdir()
         switch = Switch(rundir)
         stack.callback(switch.stop)

@@ -50,7 +50,8 @@ class Endpoint(NamedTuple):
 
 def vm(number: int, hosts: int) -> Endpoint:
     """Return one of the VMs, which are spread over all networks and hosts."""
-    tier, (high, low) = number // 10 % 2, divmod(number // 20, 250)
+    tier = number // 10 % 2
+    (high, low) = divmod(number // 20, 250)
     network = f"{TENANTS[number % 10]}-{('web', 'db')[tier]}"
     mac = f"52:54:00:aa:{number >> 8:02x}:{number & 255:02x}"
     return Endpoint(

@@ -35,7 +35,8 @@ def throughput(path: TcpPath, seconds: float) -> float:
 
 def _stream(client: socket.socket, server: socket.socket, seconds: float) -> float:
     """Send for at least this time, and return the bytes per second that arrived."""
-    began, received = time.monotonic(), 0
+    began = time.monotonic()
+    received = 0
     while (elapsed := time.monotonic() - began) < seconds or not received:
         readable, writable, _ = select.select([server], [client], [], scaled(20))
         if not readable and not writable:
@@ -54,7 +55,8 @@ def connection_rate(path: TcpPath, seconds: float) -> float:
 
 
 def _connect(path: TcpPath, seconds: float) -> float:
-    began, opened = time.monotonic(), 0
+    began = time.monotonic()
+    opened = 0
     while (elapsed := time.monotonic() - began) < seconds or not opened:
         for client, server in path.connections(CONNECTIONS_PER_BATCH):
             close_from_server(client, server)

@@ -62,7 +62,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=4, help="of each stream")
     arguments = parser.parse_args()
-    figures, ratios = dict[str, int](), dict[str, float]()
+    figures = dict[str, int]()
+    ratios = dict[str, float]()
     with provider(), started() as stack, tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
         run("sh", "-ec", PEER)
         run("ip", "netns", "exec", PROVIDER, "ethtool", "-K", "down0", "tx", "on")

@@ -146,8 +146,10 @@ class Shell:
 
     def __init__(self, bench: Bench, directory: Path) -> None:
         self._environment = {**os.environ, "OVS_RUNDIR": str(bench.rundir)}
-        self._up, self._down = directory / "up.sh", directory / "down.sh"
-        root, inside = directory / "root.batch", directory / "inside"
+        self._up = directory / "up.sh"
+        self._down = directory / "down.sh"
+        root = directory / "root.batch"
+        inside = directory / "inside"
         inside.mkdir()
         lines = []
         for number, (space, device) in enumerate(zip(bench.spaces, bench.devices, strict=True)):
@@ -186,7 +188,8 @@ class Shell:
             ]
         for a, b in zip(bench.bridges, bench.bridges[1:], strict=False):
             for here, there in ((a, b), (b, a)):
-                port, peer = f"p{here[2:]}-{there[-1]}", f"p{there[2:]}-{here[-1]}"
+                port = f"p{here[2:]}-{there[-1]}"
+                peer = f"p{there[2:]}-{here[-1]}"
                 words += ["--", "add-port", here, port]
                 words += ["--", "set", "interface", port, "type=patch", f"options:peer={peer}"]
         for number, device in enumerate(bench.devices):

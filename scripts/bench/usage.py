@@ -17,7 +17,8 @@ def cpu_seconds(*pids: int) -> float:
 
     A process that has ended counts for nothing.
     """
-    spent, clock = 0.0, ctypes.c_int()
+    spent = 0.0
+    clock = ctypes.c_int()
     for pid in pids:
         if _LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)) == 0:
             with contextlib.suppress(OSError):
@@ -39,7 +40,8 @@ def resident_kb(pid: int, what: str = "VmRSS") -> int:
 
 def processes_beside(pid: int, names: Collection[str]) -> list[int]:
     """Those of these names in the PID namespace of a process: on the same host of a lab."""
-    inside, found = Path(f"/proc/{pid}/ns/pid").readlink(), []
+    inside = Path(f"/proc/{pid}/ns/pid").readlink()
+    found = []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             if (process / "ns/pid").readlink() == inside and (process / "comm").read_text().strip() in names:

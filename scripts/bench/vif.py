@@ -112,7 +112,8 @@ class Lines:
 
 
 def topology(others: int) -> str:
-    nodes, links = "", ""
+    nodes = ""
+    links = ""
     for number in range(0, others, PER_NAMESPACE):
         names = [f"eth{n}" for n in range(min(PER_NAMESPACE, others - number))]
         interfaces = ", ".join(f"{name}: {{network: lan}}" for name in names)
@@ -150,7 +151,8 @@ def rounds(
     columns = "name,ofport,external_ids"
     monitor = ("ovsdb-client", "-f", "json", "monitor", f"unix:{RUNDIR}/db.sock", "Open_vSwitch", "Interface")
     rows = Lines(host, *monitor, columns)
-    witnesses, taken = (taps, domains, rows), Taken()
+    witnesses = (taps, domains, rows)
+    taken = Taken()
     time.sleep(1)
     for _ in range(count):
         for lines in witnesses:

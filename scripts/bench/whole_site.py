@@ -128,7 +128,9 @@ def measure(
     samples = []
     for _ in range(rounds):
         prepare()
-        site_start, cpu_start, start = site_cpu_seconds(), cpu_seconds(*daemons), time.perf_counter()
+        site_start = site_cpu_seconds()
+        cpu_start = cpu_seconds(*daemons)
+        start = time.perf_counter()
         task()
         elapsed = time.perf_counter() - start
         time.sleep(SETTLE_INTERVAL)
@@ -139,7 +141,9 @@ def measure(
 
 def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds) -> dict[str, float]:
     """Start the site in a lab, and measure each task there."""
-    file, lab, changes = directory / "site.yaml", f"bench-{os.getpid()}", Changes(hosts)
+    file = directory / "site.yaml"
+    lab = f"bench-{os.getpid()}"
+    changes = Changes(hosts)
 
     def write_file(edit: Callable[[], object] = lambda: None) -> None:
         edit()
@@ -154,7 +158,8 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
     machines = [Machine(LABS / lab / "hosts" / f"hv{number}") for number in range(1, hosts + 1)]
     daemons = [machine.processes()["daemon"] for machine in machines]
     socket = machines[0].path(API_SOCKET)
-    client, command = stack.enter_context(Client(socket)), partial(vswitchctl, "--socket", str(socket))
+    client = stack.enter_context(Client(socket))
+    command = partial(vswitchctl, "--socket", str(socket))
 
     def add_port() -> None:
         endpoint = changes.next_namespace()
@@ -193,7 +198,8 @@ def measure_ovn(
     stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, members: int = 0
 ) -> dict[str, float]:
     """Start the same site in OVN, and measure the tasks that it has. `OvnSite` describes `members`."""
-    site, changes = OvnSite(stack, directory, hosts, vms, members), Changes(hosts)
+    site = OvnSite(stack, directory, hosts, vms, members)
+    changes = Changes(hosts)
     tasks: dict[str, Callable[[], object]] = {
         "idle": lambda: None,
         "add_port": lambda: site.add_namespace(changes.next_namespace()),
@@ -202,7 +208,8 @@ def measure_ovn(
     time.sleep(SETTLE_INTERVAL)
     figures: dict[str, float] = {}
     for task in filter(rounds.__contains__, tasks):
-        name, cost = f"{'ovn_cluster' if members else 'ovn'}_{task}", measure(tasks[task], rounds[task])
+        name = f"{'ovn_cluster' if members else 'ovn'}_{task}"
+        cost = measure(tasks[task], rounds[task])
         figures |= {f"{name}_ms": cost.elapsed, f"{name}_site_cpu_ms": cost.site_cpu}
         print(
             f"{hosts}x{vms} {name}: {cost.elapsed:.0f} ms, CPU of the site {cost.site_cpu:.0f} ms", flush=True
@@ -244,7 +251,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, help="default: 15 for add_port and change_acl, otherwise 5")
     options = parser.parse_args()
     rounds = {task: options.rounds or ROUNDS[task] for task in options.tasks}
-    has_ovn, previous = bool(ovn.version()), ""
+    has_ovn = bool(ovn.version())
+    previous = ""
     figures: dict[str, float] = {}
     ratios = {}
     for hosts, vms in options.sizes:

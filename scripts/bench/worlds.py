@@ -19,7 +19,8 @@ from vswitchctl.intent.rows import to_part
 from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.model.topology import Topology
 
-HOSTS, PORTS = 5, 50
+HOSTS = 5
+PORTS = 50
 """Hosts of a topology, and ports of each of them."""
 
 START_SECONDS = 10.0
@@ -75,7 +76,8 @@ class Database:
         self._text = ""
 
     def connect(self) -> socket.socket:
-        client, path = socket.socket(socket.AF_UNIX), self.remote.removeprefix("unix:")
+        client = socket.socket(socket.AF_UNIX)
+        path = self.remote.removeprefix("unix:")
         end = time.monotonic() + START_SECONDS
         while True:
             try:
@@ -163,7 +165,8 @@ def store(database: Database, number: int, ports: int = PORTS) -> None:
 
 def store_topology(database: Database, topology: Topology, vnis: dict[str, int]) -> None:
     """Write the rows of a topology. The hosts of the topology need not exist."""
-    tags, zones = allocate_tags(topology, {}), allocate_zones(topology, {}, ())
+    tags = allocate_tags(topology, {})
+    zones = allocate_zones(topology, {}, ())
     part = to_part(topology, {}, tags, "", None, zones, allocate_meters(topology, {}), vnis)
     part.columns |= {"generation": 1, "revision": 1}
     database.transact(*operations(part, None))

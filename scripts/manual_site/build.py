@@ -25,11 +25,13 @@ class BuildError(Exception):
 
 def install(checkout: Path = CHECKOUT) -> None:
     """Bring the site of a checkout up to date. A failed build leaves the previous site in place."""
-    site, workspace = checkout / SITE, checkout / "build"
+    site = checkout / SITE
+    workspace = checkout / "build"
     workspace.mkdir(exist_ok=True)
     with (workspace / "manual.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Several batches of tests need the site at the same time.
-        checksum, recorded = _source_checksum(checkout), site / CHECKSUM_NAME
+        checksum = _source_checksum(checkout)
+        recorded = site / CHECKSUM_NAME
         if recorded.is_file() and recorded.read_text() == checksum:
             return
         with tempfile.TemporaryDirectory(dir=workspace, prefix="manual-") as temporary:

@@ -51,7 +51,8 @@ def _statements(line: str) -> Iterator[str]:
     """Translate a chain such as `a["A"] --> b & c --- d`."""
     sources: list[str] = []
     targets: list[str] = []
-    attributes, position = "", 0
+    attributes = ""
+    position = 0
     while node := _NODE.match(line, position):
         targets.append(node["name"])
         if node["label"]:
@@ -69,7 +70,10 @@ def _statements(line: str) -> Iterator[str]:
         arrow = _ARROW.match(line, position)
         if arrow is None:
             break
-        sources, targets, attributes, position = targets, [], _arrow_attributes(arrow), arrow.end()
+        sources = targets
+        targets = []
+        attributes = _arrow_attributes(arrow)
+        position = arrow.end()
     raise DiagramError(f"the line '{line}' is not a chain of nodes and arrows; simplify the flowchart")
 
 

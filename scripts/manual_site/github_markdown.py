@@ -16,7 +16,8 @@ NESTING = 4
 
 def outside_code(markdown: str, change: Callable[[str], str]) -> str:
     """Apply `change` to the text between the code blocks."""
-    parts, position = [], 0
+    parts = []
+    position = 0
     for block in CODE_BLOCK.finditer(markdown):
         parts += [change(markdown[position : block.start()]), block[0]]
         position = block.end()

@@ -104,7 +104,8 @@ class _FlowFanOut:
         hosts = self._peers.known().keys() - {self._peers.host}
         if self._after is None:
             return self._peers.ask_all(self._asked("", self._query.limit), hosts)
-        cursor_host, later_hosts = self._after.host, {host for host in hosts if host > self._after.host}
+        cursor_host = self._after.host
+        later_hosts = {host for host in hosts if host > self._after.host}
         replies = dict(self._peers.ask_all(self._asked("", self._query.limit), later_hosts))
         if cursor_host in hosts:
             replies |= self._peers.ask_all(self._asked(cursor_host, self._query.limit), [cursor_host])
@@ -135,7 +136,9 @@ class _FlowFanOut:
         """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
         page: list[FlowView] = []
         for host, part in there.items():
-            views, cursor, remaining = list(part.views), part.cursor, (self._query.limit or 0) - len(page)
+            views = list(part.views)
+            cursor = part.cursor
+            remaining = (self._query.limit or 0) - len(page)
             if len(views) > remaining:
                 views, cursor = self._query_again(host, remaining)
             page += views

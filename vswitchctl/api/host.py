@@ -93,7 +93,8 @@ class Host:
         self.store = store
         self.planner = Planner(partial(read_including, store), loop, apps, store.basis)
         self.acl_log = acl_log
-        self._doctor, self._loop = doctor, loop
+        self._doctor = doctor
+        self._loop = loop
         running = Operations(loop, acl_log.journal)
         self.operations = ClusterOperations(name, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)

@@ -49,7 +49,8 @@ class Relay:
         if scope["type"] != "http" or host is None or scope["state"]["call"] is None:
             await self._app(scope, receive, send)
             return
-        caller, call = scope["state"]["caller"], scope["state"]["call"]
+        caller = scope["state"]["caller"]
+        call = scope["state"]["call"]
         try:
             if host in (LOCAL_HOST_ALIAS, self._peers.host) or (call.access.members and not caller.host):
                 responder = self._app

@@ -409,5 +409,6 @@ def chunks(pieces: Iterable[str]) -> Iterator[str]:
         size += len(piece)
         if size >= CHUNK_SIZE:
             yield "".join(buffer)
-            buffer, size = [], 0
+            buffer = []
+            size = 0
     yield "".join(buffer)

@@ -54,14 +54,17 @@ class PeerPlans:
     def __init__(
         self, request: Request, hosts: Collection[str], body: BaseModel | None, change: PlanRequest | None
     ) -> None:
-        self._request, self._body, self._peers = request, body, peers_of(request)
+        self._request = request
+        self._body = body
+        self._peers = peers_of(request)
         self._sources: Mapping[str, str] = {}
         self._change_replies = {} if change is None else self._send_change(hosts, change)
         self._document_replies = self._send_document(set(hosts) - self._change_replies.keys())
 
     def results(self) -> dict[str, PeerPlan]:
         """Wait for all hosts, and return the plan or the error of each host."""
-        plans, refusing_hosts = dict[str, PeerPlan](), set[str]()
+        plans = dict[str, PeerPlan]()
+        refusing_hosts = set[str]()
         replies = _collect(self._change_replies)
         same_database = self._hosts_with_same_database(replies)
         for host, plan in replies.items():
@@ -78,7 +81,8 @@ class PeerPlans:
 
     def _hosts_with_same_database(self, replies: Mapping[str, PeerPlan]) -> set[str]:
         """Return the hosts that use this host's database, either directly or through a relay."""
-        hosts, local_name = self._peers.registered(), self._peers.host
+        hosts = self._peers.registered()
+        local_name = self._peers.host
         if local_name not in hosts:
             return set()
         databases = {host: plan[0].database for host, plan in replies.items() if isinstance(plan, list)}
@@ -104,7 +108,8 @@ class PeerPlans:
             return {}
         self._sources = {} if change.flows else proposal.candidate.sources
         query = ("flows", str(change.flows).lower()), ("impact", str(change.impact).lower())
-        headers, content = {**JSON_HEADERS, CHANGE_HEADER: "1"}, body.model_dump_json().encode()
+        headers = {**JSON_HEADERS, CHANGE_HEADER: "1"}
+        content = body.model_dump_json().encode()
         question = PeerRequest(f"{PREFIX}/topologies:plan", query, "POST", headers, content)
         return self._peers.ask_all(question, capable_hosts)
 

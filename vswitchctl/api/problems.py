@@ -70,7 +70,8 @@ def problem_of(error: VswitchctlError) -> Problem:
         detail = f"the topology was not applied, because the document is invalid ({errors})"
         findings = tuple(_finding(finding) for finding in error.findings)
     else:
-        detail, findings = error.message, ()
+        detail = error.message
+        findings = ()
     return Problem(
         type=URN + kind,
         title=kind.replace("-", " "),
@@ -176,10 +177,8 @@ def _handle_http_error(request: Request, error: Exception) -> Response:
     path = request.url.path
     if error.status_code == HTTPStatus.METHOD_NOT_ALLOWED:
         allowed = ", ".join(_allowed_methods(request))
-        detail, remedy = (
-            f"the path {path} does not accept the method {request.method}",
-            f"use one of these methods: {allowed}",
-        )
+        detail = f"the path {path} does not accept the method {request.method}"
+        remedy = f"use one of these methods: {allowed}"
         return http_problem(HTTPException(error.status_code, detail, {"Allow": allowed}), remedy)
     if error.status_code == HTTPStatus.NOT_FOUND:
         return http_problem(

@@ -81,7 +81,8 @@ class Calls:
         """
         self._calls = []
         for context in iter_route_contexts(list(routes)):
-            path, endpoint = context.path, context.endpoint
+            path = context.path
+            endpoint = context.endpoint
             if path is None or endpoint is None:
                 raise TypeError(
                     f"the API route {context.route!r} has no path or no handler function, so its "

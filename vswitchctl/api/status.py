@@ -162,7 +162,8 @@ def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> It
 
 def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[FindingView]:
     """Run the checks of `vswitchctl doctor` on the hosts, and look for split brain and clock skew."""
-    known, peer_names = scope.known, hosts - {host.name}
+    known = scope.known
+    peer_names = hosts - {host.name}
     asked_at = time.time()
     doctor_replies = _query_peers(
         peers, set() if scope.is_background else peer_names, "/doctor", DOCTOR_TIMEOUT

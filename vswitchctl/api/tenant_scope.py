@@ -161,7 +161,8 @@ class TenantScope:
 
         Raise NotFound if an argument names an object that the tenant does not own.
         """
-        arguments, filters = dict(given), {"topology": topology, **given}
+        arguments = dict(given)
+        filters = {"topology": topology, **given}
         for name, value in given.items():
             if isinstance(value, MacQuery | ConnectionQuery):
                 filters |= _conditions(value)

@@ -74,7 +74,8 @@ class DocumentParser:
 
     def __call__(self, body: bytes, stored: TopologyLookup) -> TopologyDocument:
         """Parse a JSON topology document. Raise ValidationError if it does not match the schema."""
-        last, digest = self._last, sha256(body).digest()
+        last = self._last
+        digest = sha256(body).digest()
         if last is None or last.body != digest:
             last = _parse_body(body, digest, last)
         topology = _reuse_stored_objects(last.document.topology, stored)
@@ -153,7 +154,8 @@ def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -
     return TopologyDocument.model_validate({**data, "topology": topology})
 
 
-_parse, _parse_file = DocumentParser(), FileParser()
+_parse = DocumentParser()
+_parse_file = FileParser()
 
 FileName = Annotated[
     str,

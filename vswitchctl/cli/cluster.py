@@ -325,7 +325,8 @@ def remove(
     kind = administration.find(name)
     if kind == "invited":
         administration.withdraw(name)
-        message, notes = f"Withdrew the invitation of host {name}.", []
+        message = f"Withdrew the invitation of host {name}."
+        notes = []
     else:
         if kind == "host":
             administration.check_removal(name)

@@ -129,7 +129,8 @@ class Commands(Group):
 
 def commands_of(file: str) -> dict[str, Any]:
     """Import one CLI module, and return its commands by name, in the order that `--help` lists them."""
-    app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
+    app = typer.Typer(rich_markup_mode=None)
+    module = import_module(f"vswitchctl.cli.{file}")
     names = [name for name, command_file in FILES.items() if command_file == file]
     # If the module defines a `register` function, let that function add the module's commands.
     if hasattr(module, "register"):

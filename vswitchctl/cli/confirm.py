@@ -59,7 +59,8 @@ def _confirm_change(client: Client, name: str, generation: int | None = None) ->
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:
     """Ask the user to confirm a topology change, and show when it would otherwise be rolled back."""
-    name, number = operation.topology, operation.generation
+    name = operation.topology
+    number = operation.generation
     terminal = console(err=True)
     replaced = (
         f"generation {number} of topology {name} was rolled back or replaced; to see the generations, run: "

@@ -126,7 +126,8 @@ def _format_connection(view: ConnectionView) -> str:
 
     For a NAT connection, the text also contains the translated addresses.
     """
-    original, reply = view.original, view.reply
+    original = view.original
+    reply = view.reply
     text = (
         f"{view.protocol} {_format_address(original.source, original.source_port)} "
         f"> {_format_destination(original)}"

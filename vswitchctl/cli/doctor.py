@@ -57,7 +57,8 @@ def _run_checks(ctx: typer.Context) -> tuple[FindingView, ...]:
 
 def _print_findings(views: list[FindingView]) -> None:
     """Print the results of the diagnostic checks as a table, with the severity in the first column."""
-    columns, rows = list(COLUMNS), [list(_finding_row(view)) for view in views]
+    columns = list(COLUMNS)
+    rows = [list(_finding_row(view)) for view in views]
     if len({view.host for view in views}) > 1:
         columns.insert(1, "HOST")
         for view, row in zip(views, rows, strict=True):

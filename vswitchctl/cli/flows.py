@@ -260,7 +260,8 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
 
     If the flows come from several hosts, each heading also names the host.
     """
-    terminal, several_hosts = console().is_terminal, len({view.host for view in views}) > 1
+    terminal = console().is_terminal
+    several_hosts = len({view.host for view in views}) > 1
     for (host, bridge, table), members in groupby(views, key=lambda v: (v.host, v.bridge, v.table)):
         title = f"{host} {bridge} {table}" if several_hosts else f"{bridge} {table}"
         if terminal:

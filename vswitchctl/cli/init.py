@@ -217,7 +217,9 @@ def _parse_host_ip(endpoint: str) -> str:
 def _summary_lines(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
     from vswitchctl.cli.starter.templates import network_names
 
-    request, uplink, outside = proposal.request, proposal.uplink, proposal.outside
+    request = proposal.request
+    uplink = proposal.uplink
+    outside = proposal.outside
     yield f"Wrote {file} with the topology '{request.name}', from the template '{request.template}'."
     if proposal.hosts.addresses:
         yield f"  hosts:   {', '.join(proposal.hosts.addresses)}"

@@ -74,8 +74,10 @@ def up(
     from vswitchctl.lab.plan import plan_lab
 
     _require_root()
-    document, yaml_file = read_document(file), read_yaml_file(file)
-    lab, report = Lab(name or document.topology.name), _create_reporter()
+    document = read_document(file)
+    yaml_file = read_yaml_file(file)
+    lab = Lab(name or document.topology.name)
+    report = _create_reporter()
 
     def planned(running: LabPlan | None) -> LabPlan:
         source_file = str(file.resolve())

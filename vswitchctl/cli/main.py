@@ -103,7 +103,10 @@ def options(
     version: Annotated[bool, typer.Option("--version", help="Print the version.")] = False,
 ) -> None:
     state = invocation(ctx)
-    state.socket, state.url, state.token_file, state.ca_file = socket, url or None, token_file, ca_file
+    state.socket = socket
+    state.url = url or None
+    state.token_file = token_file
+    state.ca_file = ca_file
     if version:
         from vswitchctl.cli.info import version as print_version
 

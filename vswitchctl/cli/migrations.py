@@ -121,7 +121,8 @@ def _print_steps(view: MigrationView) -> None:
 
 def _step_rows(view: MigrationView) -> Iterator[Sequence[str]]:
     """Yield a table row for each migration step, with a bar that shows the time since the previous step."""
-    phase, previous_ms = "", 0
+    phase = ""
+    previous_ms = 0
     for step in view.steps:
         start, end = (
             min(TIMELINE_WIDTH, round(TIMELINE_WIDTH * ms / max(1, view.took_ms)))
@@ -129,7 +130,8 @@ def _step_rows(view: MigrationView) -> Iterator[Sequence[str]]:
         )
         bar = " " * start + "━" * (end - start)
         yield "" if step.phase == phase else step.phase, STEP_LABELS[step.step], _format_ms(step.at_ms), bar
-        phase, previous_ms = step.phase, step.at_ms
+        phase = step.phase
+        previous_ms = step.at_ms
 
 
 def along(view: MigrationView) -> str:

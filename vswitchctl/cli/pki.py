@@ -178,7 +178,8 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
     from vswitchctl.diagnostics.doctor.certificates import days_left, faults
     from vswitchctl.pki.authority import certificate_facts
 
-    settings, now = context.settings(ctx), time.time()
+    settings = context.settings(ctx)
+    now = time.time()
     facts = list(certificate_facts(settings))
     if json:
         print_json([_certificate_json(fact, days_left(fact, now)) for fact in facts])

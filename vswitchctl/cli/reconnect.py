@@ -25,7 +25,8 @@ class Reconnect:
         """Record that the daemon has replied, and reset the backoff."""
         if self._backoff:
             note_line(f"{self._subject} is reachable again")
-        self._reached, self._backoff = True, 0.0
+        self._reached = True
+        self._backoff = 0.0
 
     def lost(self, error: RetryableError) -> None:
         """Wait before the next connection attempt. Raise `error` if the daemon has never replied."""

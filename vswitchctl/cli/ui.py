@@ -147,7 +147,8 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
     from vswitchctl.page.local import ONE_TIME_CODE_PATH, local_page
 
-    key, code = secrets.token_urlsafe(24), secrets.token_urlsafe(24)
+    key = secrets.token_urlsafe(24)
+    code = secrets.token_urlsafe(24)
     app = local_page(daemon, key, code)
     server = uvicorn.Server(
         uvicorn.Config(app, "127.0.0.1", port, lifespan="off", log_level="error", timeout_graceful_shutdown=1)

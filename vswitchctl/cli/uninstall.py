@@ -30,7 +30,8 @@ def warn_about_cluster(settings: Settings) -> None:
     others = Departure(settings).other_members()
     if not others:
         return
-    running, total = sum(others.values()), len(others) + 1
+    running = sum(others.values())
+    total = len(others) + 1
     effect = (
         "keeps its majority"
         if 2 * running > total
@@ -142,7 +143,8 @@ def _read_settings() -> Settings:
 
 
 def main(steps: list[str]) -> int:
-    settings, exit_code = _read_settings(), 0
+    settings = _read_settings()
+    exit_code = 0
     for step in steps:
         try:
             STEPS[step](settings)

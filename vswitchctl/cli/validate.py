@@ -77,6 +77,7 @@ def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding,
     topology = document.topology
     if topology is None:
         return (), ()
-    costs, sources = acl_costs(topology), document.sources
+    costs = acl_costs(topology)
+    sources = document.sources
     budget_errors = check_acl_costs(costs, lambda path: place_in(sources, topology, path))
     return costs, (*budget_errors, *limit_errors(topology, sources))

@@ -172,7 +172,8 @@ def _compare_frame_probes(
 
 def _build_difference(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
     verdict = implied.verdicts(question.source, question.to)[question.traffic]
-    source, to = implied.endpoints[question.source], implied.endpoints[question.to]
+    source = implied.endpoints[question.source]
+    to = implied.endpoints[question.to]
     return DifferenceView(
         source=question.source,
         to=question.to,

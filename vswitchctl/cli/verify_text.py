@@ -26,7 +26,11 @@ if TYPE_CHECKING:
         VerifyView,
     )
 
-ALL, SOME, NONE, DIFFERS, SELF = "✓", "◐", "·", "✗", ""
+ALL = "✓"
+SOME = "◐"
+NONE = "·"
+DIFFERS = "✗"
+SELF = ""
 
 MAX_COLUMNS = 16
 """The maximum number of columns in a reachability matrix, chosen to fit an 80-column terminal.
@@ -93,7 +97,8 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     cells = {(cell.source, cell.to): cell for cell in view.cells}
     tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
     reached = {to for source, to in cells if source in tenant_groups} | tenant_groups
-    rows, columns = _build_axis(view, tenant_groups), _build_axis(view, reached)
+    rows = _build_axis(view, tenant_groups)
+    columns = _build_axis(view, reached)
     failed_pairs = {(difference.source, difference.to) for difference in view.differences}
     failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
     if len(columns) > MAX_COLUMNS:

@@ -41,7 +41,8 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 E = TypeVar("E", bound=BaseException)
 
 
-MAX_LINE_BYTES, MAX_REPLY_BYTES = 2**27, 2**30
+MAX_LINE_BYTES = 2**27
+MAX_REPLY_BYTES = 2**30
 """The limits for one JSON document and for a whole reply of another host, which may be compromised."""
 
 

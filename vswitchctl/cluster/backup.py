@@ -114,7 +114,8 @@ class DatabaseMaintenance:
                 "use a file that 'vswitchctl db backup' created",
             )
         with _reading_backup(path):
-            version, served_version = run_tool("db-version", str(path)).strip(), schema["version"]
+            version = run_tool("db-version", str(path)).strip()
+            served_version = schema["version"]
         if parse_version(version) > parse_version(served_version):
             raise UserError(
                 (
@@ -124,7 +125,8 @@ class DatabaseMaintenance:
                 "upgrade the database first: vswitchctl db upgrade",
             )
         with tempfile.TemporaryDirectory(dir=self._state) as directory:
-            copy, schema_path = Path(directory) / "copy.db", Path(directory) / "served.ovsschema"
+            copy = Path(directory) / "copy.db"
+            schema_path = Path(directory) / "served.ovsschema"
             shutil.copyfile(path, copy)
             schema_path.write_text(json.dumps(schema), encoding="utf-8")
             with _reading_backup(path):

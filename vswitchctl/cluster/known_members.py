@@ -33,8 +33,10 @@ class KnownMembers:
     """Reads and writes the files in `directory`. The methods are thread-safe, and may raise OSError."""
 
     def __init__(self, directory: Path) -> None:
-        self.record_file, self._hints_file = directory / "cluster.json", directory / "addresses.json"
-        self._hints_lock, self._probe_lock = threading.Lock(), threading.Lock()
+        self.record_file = directory / "cluster.json"
+        self._hints_file = directory / "addresses.json"
+        self._hints_lock = threading.Lock()
+        self._probe_lock = threading.Lock()
         self._probed_at = -math.inf
         self._closed_ports: dict[str, tuple[int, ...]] = {}
 

@@ -100,7 +100,8 @@ class Cluster:
         Returns the path at which the old database file is saved, or None if this host had no database. Raises
         Conflict if topologies would be lost. May also raise UserError or Unreachable.
         """
-        listen_address, members = member_address(address), [member_address(remote) for remote in remotes]
+        listen_address = member_address(address)
+        members = [member_address(remote) for remote in remotes]
         with lock_directory(self._settings.run_dir):
             if not replace:
                 self._check_not_member()
@@ -266,12 +267,11 @@ class Cluster:
             with identity.shown():
                 served = find_served(self._settings.database_remote(), DATABASE, self._seconds)
         except Unreachable as error:
-            reason, remedy = (
-                error.message,
-                "run 'vswitchctl db status' on a host that is a member of the cluster",
-            )
+            reason = error.message
+            remedy = "run 'vswitchctl db status' on a host that is a member of the cluster"
             if identity.failure:
-                reason, remedy = identity.describe_failure("the database server"), CERTIFICATE_REMEDY
+                reason = identity.describe_failure("the database server")
+                remedy = CERTIFICATE_REMEDY
             raise Unreachable(
                 (
                     "this host is not a member of the intent database cluster and cannot reach any member: "
@@ -322,8 +322,10 @@ class Cluster:
         The callback `make(new_path, old_path)` creates the new file. The old file, if there is one, becomes a
         backup whose name ends in `kept_as`. Returns the path of the backup.
         """
-        file, was_running = self._server.file, self._server.daemon.pid is not None
-        new_file, saved_file = file.with_name(f"{file.name}.new"), file.with_name(f"{file.name}.{kept_as}")
+        file = self._server.file
+        was_running = self._server.daemon.pid is not None
+        new_file = file.with_name(f"{file.name}.new")
+        saved_file = file.with_name(f"{file.name}.{kept_as}")
         make_private(file.parent)
         for path in (new_file, saved_file):
             path.unlink(missing_ok=True)

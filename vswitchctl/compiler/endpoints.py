@@ -110,7 +110,8 @@ def all_endpoints(networks: Mapping[str, Mapping[str, Endpoint]]) -> dict[str, E
 
 
 def _named_endpoint(topology: str, node_name: str, name: str, node: Namespace | Vm) -> tuple[str, Endpoint]:
-    end, interface = f"{node_name}:{name}", node.interfaces[name]
+    end = f"{node_name}:{name}"
+    interface = node.interfaces[name]
     mac = interface.mac or (derived_mac(topology, end) if isinstance(node, Namespace) else nic_of(name))
     any_mac = _allows_other_macs(interface, mac)
     return end, Endpoint(

@@ -80,7 +80,8 @@ class _AppCompiler:
 
         Cached flows are reused if their inputs are unchanged.
         """
-        cached, tables = dict(self._known), dict(self._tables)
+        cached = dict(self._known)
+        tables = dict(self._tables)
         for name in gone:
             cached.pop(name, None)
             tables.pop(name, None)
@@ -97,7 +98,8 @@ class _AppCompiler:
         self._removed_parts = {
             name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
         }
-        self._known, self._tables = cached, tables
+        self._known = cached
+        self._tables = tables
 
     def _build_table(self, flows: Iterable[Entry], switch: Switch) -> FlowTable:
         flows = list(flows)
@@ -117,7 +119,8 @@ def _diff_parts(
 
     Unchanged objects, such as ports, keep their cached flows. Objects are compared by identity.
     """
-    removed, added = list(alone), [part for part in now if isinstance(part, Part)]
+    removed = list(alone)
+    added = [part for part in now if isinstance(part, Part)]
     new_items = _group_items(now)
     for part in {**items, **new_items}:
         old_by_id, new_by_id = map(
@@ -137,7 +140,8 @@ def _group_items(asked: Iterable[Part | Parts]) -> Items:
 def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
     """Remove the common prefix and suffix of two sequences, and return what remains of each."""
     begin = _common_prefix_length(some, others)
-    some, others = some[begin:], others[begin:]
+    some = some[begin:]
+    others = others[begin:]
     end = _common_prefix_length(some[::-1], others[::-1])
     return some[: len(some) - end], others[: len(others) - end]
 

@@ -132,7 +132,9 @@ def _merge(tables: Sequence[MacTable]) -> MacTable:
 def _network_table(
     items: Items, view: _NetworkView, ofports: Sequence[int | None], direct_ofports: Sequence[int | None]
 ) -> MacTable:
-    tag, needs_addresses, shared = view.tag, view.has_local_endpoints, view.shared
+    tag = view.tag
+    needs_addresses = view.has_local_endpoints
+    shared = view.shared
     rows = zip(view.ends, view.endpoints, view.peers, ofports, direct_ofports, strict=True)
     return _merge(
         [
@@ -160,7 +162,8 @@ def _endpoint_table(
     A migrating VM can have a port on this bridge while it runs on another host. In that case, pass the port's
     OpenFlow number as `direct_ofport`.
     """
-    mac, owner = endpoint.mac, endpoint.owner
+    mac = endpoint.mac
+    owner = endpoint.owner
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()
     local_ofport = ofport if is_local else None
     return MacTable(
@@ -180,6 +183,7 @@ def _location_table(
     ofport = None if peer is None else numbers.get((bridge, peer))
     if ofport is None:
         return MacTable()
-    tag, direct_ofport = plan.tags[network], None if switch == bridge else numbers.get((bridge, end))
+    tag = plan.tags[network]
+    direct_ofport = None if switch == bridge else numbers.get((bridge, end))
     sent_on = () if direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),)
     return MacTable((KnownMac(tag, mac, ofport, owner),), sent_on=sent_on)

@@ -13,7 +13,8 @@ def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
     spans = sorted(tuple(int(bound) for bound in str(port).split("-")) for port in ports)
     merged: list[list[int]] = []
     for span in spans:
-        first, last = span[0], span[-1]
+        first = span[0]
+        last = span[-1]
         if merged and first <= merged[-1][1]:
             merged[-1][1] = max(last, merged[-1][1])
         else:

@@ -50,7 +50,8 @@ def _networks(
 def _network(
     plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str, *, learns: bool
 ) -> SwitchNetwork:
-    ends, branches = plan.attached_ends(name, bridge), plan.branches(name, bridge)
+    ends = plan.attached_ends(name, bridge)
+    branches = plan.branches(name, bridge)
     ends += [plan.host_ends[end] for end in ends if end in plan.host_ends]
 
     def flood_ports(without_overlay: str | None = None) -> tuple[int, ...]:

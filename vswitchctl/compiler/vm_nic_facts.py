@@ -182,7 +182,8 @@ def _current_bridge(netlink: ObservedNetlink, device: str) -> str:
     Up to release 0.8.0, a checksum detour had a Linux bridge with the same owner as the TAP device. Such a
     bridge does not count, because the NIC has neither come from there nor may it return there.
     """
-    marked, name = netlink.owned.taps.get(device), netlink.taps[device]
+    marked = netlink.owned.taps.get(device)
+    name = netlink.taps[device]
     bridge = netlink.owned.linux_bridges.get(name)
     return "" if marked is not None and bridge is not None and bridge.owner == marked.owner else name
 
@@ -228,7 +229,8 @@ class _NicLocator:
         bridge = self._netlink.taps.get(device)
         if bridge is None:
             return None
-        marked, marks = self._netlink.owned.taps.get(device), self._port_marks.get(device)
+        marked = self._netlink.owned.taps.get(device)
+        marks = self._port_marks.get(device)
         return _Tap(
             bridge and _current_bridge(self._netlink, device),
             bridge if marked is None else marked.former,

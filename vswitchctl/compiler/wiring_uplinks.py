@@ -58,7 +58,8 @@ def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
 
     Unlike an internal port, a veth pair keeps the host's IP addresses if the bridge is deleted.
     """
-    device, owner = at.device, Owner(builder.topology.name, Section.NODES.id(at.name))
+    device = at.device
+    owner = Owner(builder.topology.name, Section.NODES.id(at.name))
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500
     names = host_port(device), host_port_peer(device)
     first, second = (VethEnd(ROOT, name, mtu) for name in sorted(names))

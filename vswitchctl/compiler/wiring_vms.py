@@ -110,13 +110,15 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
 
 
 def _list_nics(fixed: WiringBuilder) -> list[_Nic]:
-    nodes, nics = fixed.topology.nodes, []
+    nodes = fixed.topology.nodes
+    nics = []
     for link, owner in fixed.tap_links:
         for end, bridge in link.ways:
             name, _, mac = end.partition(":")
             node = nodes[name]
             if type(node) is Vm:
-                key, tagged = VifKey(node.domain, mac), fixed.tagged.get(end, [])
+                key = VifKey(node.domain, mac)
+                tagged = fixed.tagged.get(end, [])
                 nics.append(_Nic(end, key, node, bridge, nodes[bridge], owner, tagged, end in fixed.coming))
     return nics
 
@@ -147,7 +149,10 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
 
     `held` describes the device in a Linux bridge while libvirt does not reply.
     """
-    end, bridge, switch, owner = nic.end, nic.bridge, nic.switch, nic.owner
+    end = nic.end
+    bridge = nic.bridge
+    switch = nic.switch
+    owner = nic.owner
     if end in builder.coming and not vif.ours:
         return  # Skip a VM that runs elsewhere, even if a local VM has the same name.
     in_linux = isinstance(switch, LinuxBridge)
@@ -185,7 +190,8 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
 
 def _with_checksum_warning(builder: WiringBuilder, vif: Vif, bridge: str) -> Vif:
     """Return the state of a plugged NIC, with a warning as its reason if its checksums will be wrong."""
-    node, problem = builder.topology.nodes[bridge], describe_wrong_checksums(vif, bridge)
+    node = builder.topology.nodes[bridge]
+    problem = describe_wrong_checksums(vif, bridge)
     if not problem or not isinstance(node, Bridge) or datapath_type(node, builder.facts) != "netdev":
         return vif
     return replace(vif, reason=vif.reason or f"{problem}; {OFFLOAD_REMEDY}")

@@ -32,7 +32,8 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
 
     The database server must be running. Raises UserError and Unreachable.
     """
-    saved, name = read_saved_name(settings.state_dir), settings.host
+    saved = read_saved_name(settings.state_dir)
+    name = settings.host
     is_kept = not is_standalone or (saved is not None and saved.is_kept)
     former = {saved.name} - {name} if saved is not None else set[str]()
     if is_standalone and (saved is None or not settings.has_fixed_name):

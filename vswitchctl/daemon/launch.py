@@ -220,7 +220,8 @@ def _is_daemon_running(settings: Settings) -> bool:
 
 def _spawn(settings: Settings) -> None:
     """Start the daemon in a new session with its output in `daemon.log`, and wait until it is ready."""
-    log, pidfile = settings.state_dir / "daemon.log", _pidfile(settings)
+    log = settings.state_dir / "daemon.log"
+    pidfile = _pidfile(settings)
     read_fd, write_fd = os.pipe()
     with log.open("ab") as output, os.fdopen(read_fd, "rb") as ready_pipe:
         os.fchmod(output.fileno(), 0o600)

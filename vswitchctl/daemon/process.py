@@ -24,7 +24,9 @@ A small change needs about 2,000 objects for a moment, which Python's default of
 The two other values keep the older generations about as frequent as with the defaults.
 """
 
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
+M_TRIM_THRESHOLD = -1
+M_MMAP_THRESHOLD = -3
+M_ARENA_MAX = -8
 """The parameter numbers for mallopt(3), as defined in malloc.h."""
 
 MALLOC_THRESHOLD = 128 * 1024

@@ -101,7 +101,8 @@ def plan_access(settings: Settings, address: str | None) -> AccessPlan:
 
 def enable_access(plan: AccessPlan) -> Access:
     """Carry out a plan, and check that the daemon presents its certificate. Raise UserError."""
-    settings, pki = plan.settings, Directory(plan.settings.pki_dir)
+    settings = plan.settings
+    pki = Directory(plan.settings.pki_dir)
     if plan.creates_ca:
         make_private(pki.path)
         authority.init(pki)
@@ -176,7 +177,8 @@ def _is_listening(listener: Listener) -> bool:
 
 
 def _describe(settings: Settings, listener: Listener) -> Access:
-    certificate, pki = _read_certificate(settings.api_cert), Directory(settings.pki_dir)
+    certificate = _read_certificate(settings.api_cert)
+    pki = Directory(settings.pki_dir)
     try:
         presented = _fetch_certificate(listener)
     except OSError as error:

@@ -42,7 +42,8 @@ class Switch:
         """
         self._served = served
         self.place = OvsLocator(settings)
-        self.instruments, self.recorder = Instruments(), Recorder(Journal())
+        self.instruments = Instruments()
+        self.recorder = Recorder(Journal())
         self.answer: Answer | None = None
         """The handler for packet-in messages. While the handler is None, the messages are dropped."""
         self._on_change: Callable[[str | None], None] | None = None

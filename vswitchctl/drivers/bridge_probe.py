@@ -15,7 +15,8 @@ from vswitchctl.model.state.resources import VethEnd
 
 ETH_P_ALL: Final = 3
 
-SOURCE_MAC, UNKNOWN_MAC = bytes.fromhex("0e7800000011"), bytes.fromhex("0e7800000012")
+SOURCE_MAC = bytes.fromhex("0e7800000011")
+UNKNOWN_MAC = bytes.fromhex("0e7800000012")
 
 PACKETS: Final = {
     # 0.0.0.0 to 255.255.255.255, and 100::1 (RFC 6666) to ff05::114 (RFC 4727). A firewall that rejects
@@ -53,7 +54,8 @@ def find_dropped_versions(
         control = UNKNOWN_MAC + SOURCE_MAC + CONTROL + nonce
         for frame in (*frames, control):
             sender.send(frame)
-        deadline, forwards = time.monotonic() + timeout, False
+        deadline = time.monotonic() + timeout
+        forwards = False
         while frames and (remaining := deadline - time.monotonic()) > 0:
             receiver.settimeout(remaining)
             try:

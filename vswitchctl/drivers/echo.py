@@ -21,7 +21,9 @@ ROUND_INTERVAL: Final = scaled(0.05)
 REPEAT_ROUNDS: Final = 4
 """An unanswered echo request is sent again after this many polling intervals."""
 
-IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PROBE = 10, 23, 3
+IP_MTU_DISCOVER = 10
+IPV6_MTU_DISCOVER = 23
+PROBE = 3
 """The socket options for path MTU discovery, and their value `PROBE` (see ip(7) and ipv6(7)).
 
 With `PROBE`, the kernel never fragments a packet and ignores the cached path MTU.
@@ -63,7 +65,8 @@ class _Pinger:
     """
 
     def __init__(self, address: str, size: int) -> None:
-        self._version, self._size = ip_address(address).version, size
+        self._version = ip_address(address).version
+        self._size = size
         self._identifier = int.from_bytes(os.urandom(2))
         self._largest = self._searched_from = 0
         self.socket = _open_socket(self._version)
@@ -124,10 +127,12 @@ def _open_socket(version: int) -> socket.socket:
     The sysctl `net.ipv4.ping_group_range` may forbid unprivileged ICMP sockets (see icmp(7)).
     """
     if version == 4:
-        family, protocol = socket.AF_INET, socket.IPPROTO_ICMP
+        family = socket.AF_INET
+        protocol = socket.IPPROTO_ICMP
         option = socket.IPPROTO_IP, IP_MTU_DISCOVER
     else:
-        family, protocol = socket.AF_INET6, socket.IPPROTO_ICMPV6
+        family = socket.AF_INET6
+        protocol = socket.IPPROTO_ICMPV6
         option = socket.IPPROTO_IPV6, IPV6_MTU_DISCOVER
     try:
         sock = socket.socket(family, socket.SOCK_DGRAM, protocol)

@@ -49,7 +49,8 @@ class RetriedWrite:
                 self._attempt(self._pending)
 
     def _attempt(self, write: Callable[[], object]) -> None:
-        was_full, self._pending = self._pending is not None, None
+        was_full = self._pending is not None
+        self._pending = None
         try:
             write()
         except OSError as error:

@@ -51,9 +51,11 @@ def filters_bridges(version: int) -> bool:
 
 def describe_opening_ports(host: str = "", source: str = "") -> str:
     """Return a sentence on how to open this host's firewall for another host, or '' without a firewall."""
-    firewalls, address = running_firewalls(), source or "ADDRESS"
+    firewalls = running_firewalls()
+    address = source or "ADDRESS"
     if "ufw" in firewalls:
-        name, command = "ufw", f"ufw allow from {address} to any app {PROFILE}"
+        name = "ufw"
+        command = f"ufw allow from {address} to any app {PROFILE}"
     elif "firewalld" in firewalls:
         family = f"ipv{ip_address(source).version if source else 4}"
         rule = f"rule family={family} source address={address} service name={PROFILE} accept"

@@ -51,7 +51,8 @@ class BasisReader:
         # Compare the row count too, because no deletions are reported when the database is replaced.
         version = self._idl.member_changes, len(tables[MEMBER].rows)
         if version != self._members_version:
-            self._members, self._members_version = read_joined_nics(tables), version
+            self._members = read_joined_nics(tables)
+            self._members_version = version
             self._reserved = {name: notes.reserved_addresses() for name, notes in read_notes(tables).items()}
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
         unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}

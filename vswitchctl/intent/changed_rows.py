@@ -102,7 +102,8 @@ def _entity_rows(held: ChildColumn, name: str, entity: object, sources: Mapping[
 
 def _policy_rows(rows: Part, section: str, changed: Collection[str], after: Stored) -> dict[Key, Part]:
     """Return the database rows of a topology's ACLs or groups, rebuilding only the changed rows."""
-    old, new = rows.parts[section], dict[Key, Part]()
+    old = rows.parts[section]
+    new = dict[Key, Part]()
     for name, entity in getattr(after.topology, section).items():
         if name not in changed:
             new[name, 0] = old[name, 0]

@@ -90,7 +90,8 @@ class IntentClient:
 
     def _takeover_is_due(self) -> None:
         with self._connection.lock:
-            self._connection.idl.unread, self._timer = True, None
+            self._connection.idl.unread = True
+            self._timer = None
             self._wake_times = [due for due in self._wake_times if due > time.monotonic()]
             if self._wake_times and self._connection.is_running:
                 self._start_timer()
@@ -155,7 +156,8 @@ class IntentClient:
 
         Return False, and change nothing, if a server has already sent rows.
         """
-        rows, idl = file.read(), self._connection.idl
+        rows = file.read()
+        idl = self._connection.idl
         with self._connection.updated:
             if self.loaded or any(table.rows for table in idl.tables.values()):
                 return False

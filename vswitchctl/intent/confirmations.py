@@ -77,7 +77,8 @@ def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
     Without this check, a new write would silently make the earlier change permanent.
     """
     if waiting is not None:
-        name, until = waiting.topology, f"{waiting.until.astimezone():%H:%M:%S}"
+        name = waiting.topology
+        until = f"{waiting.until.astimezone():%H:%M:%S}"
         raise Conflict(
             (
                 f"generation {waiting.generation} of topology '{name}' is not confirmed yet, and will be "

@@ -134,7 +134,8 @@ class IntentIdl(ReplicaIdl):
         before = self.touched.get(row.uuid, columns)
         self.rewritten |= columns is not None and before is None
         self.touched[row.uuid] = None if columns is None or before is None else columns | before
-        self.announced, self.unread = False, True
+        self.announced = False
+        self.unread = True
 
     @without_collecting
     def run(self) -> bool:
@@ -196,7 +197,8 @@ class IntentIdl(ReplicaIdl):
         rows = self.server_tables["Database"].rows.values() if self.server_tables is not None else ()
         cluster = frozenset(id for row in rows if row.name == DATABASE for id in row.cid)
         if cluster and cluster != self._cluster:
-            self._cluster, self._min_index = cluster, 0
+            self._cluster = cluster
+            self._min_index = 0
 
     @property
     def followed(self) -> str:
@@ -220,7 +222,8 @@ class IntentIdl(ReplicaIdl):
 
     def take_touched(self) -> dict[Any, set[str] | None]:
         """Return the rows that changed since the last call. The caller must hold the connection's lock."""
-        touched, self.touched = self.touched, {}
+        touched = self.touched
+        self.touched = {}
         self.unread = self.rewritten = False
         return touched
 
@@ -262,7 +265,8 @@ class IntentConnection(Client):
 
         Larger commands get a longer timeout. A failed transaction raises Unreachable, Conflict or ApplyError.
         """
-        started, done = time.monotonic(), False
+        started = time.monotonic()
+        done = False
         try:
             timeout = self.timeout + scaled(command.entities // ENTITIES_PER_SECOND)
             _WriteIntentCommand(DatabaseApi(self), command).execute(
@@ -283,9 +287,11 @@ class IntentConnection(Client):
         - A topology changed.
         - Rows must be saved to this host's disk.
         """
-        report_lost, self.idl.report_lost = self.idl.report_lost, False
+        report_lost = self.idl.report_lost
+        self.idl.report_lost = False
         if self.idl.in_step:
-            touched, self.idl.tokens_touched = self.idl.tokens_touched, False
+            touched = self.idl.tokens_touched
+            self.idl.tokens_touched = False
             if self.tokens.look(self.idl.tables[TOKENS].rows, touched):
                 yield self.on_tokens
         if report_lost:
@@ -305,7 +311,8 @@ class IntentConnection(Client):
         """
         topologies = set(self.idl.tables[TOPOLOGY.name].rows)
         changed = not self.idl.announced or topologies != self._topologies
-        self.idl.announced, self._topologies = True, topologies
+        self.idl.announced = True
+        self._topologies = topologies
         self.idl.unread |= changed
         return changed
 
@@ -344,7 +351,8 @@ class IntentConnection(Client):
                 "that this version of vswitchctl needs"
             )
         elif self.idl.identity.failure:
-            reason, remedy = self.idl.identity.describe_failure("the server"), CERTIFICATE_REMEDY
+            reason = self.idl.identity.describe_failure("the server")
+            remedy = CERTIFICATE_REMEDY
         elif not self.idl.in_step:
             reason = "no server responds at that address"
         elif has_lost_quorum(self.remote, DATABASE):

@@ -66,7 +66,9 @@ class DeleteTopologyCommand(UserWrite):
 
     def build(self, tables: Any) -> Outcome:
         name = self._name
-        part, stored, past = self._replica.part(name), self._replica.stored(name), self._replica.past(name)
+        part = self._replica.part(name)
+        stored = self._replica.stored(name)
+        past = self._replica.past(name)
         if part is None:
             raise unknown_topology(name)
         generation = part.columns["generation"]

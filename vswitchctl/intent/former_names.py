@@ -67,10 +67,13 @@ class Adoption:
 
 def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
     """Move the topologies without a `hosts` key from the former names to `name`."""
-    adoption, claims = Adoption(), rows[CLAIM.name]
+    adoption = Adoption()
+    claims = rows[CLAIM.name]
     taken = {row["device"]: row["topology"] for row in claims.values() if row["host"] == name}
     for uuid, row in sorted(rows[TOPOLOGY.name].items(), key=lambda item: str(item[1]["name"])):
-        topology, home, hosts = row["name"], row["home"], hosts_of(row)
+        topology = row["name"]
+        home = row["home"]
+        hosts = hosts_of(row)
         if elements(row["hosts"]):
             if name not in hosts and (listed := sorted(hosts.intersection(former))):
                 adoption.problems.append(

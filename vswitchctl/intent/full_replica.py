@@ -118,7 +118,8 @@ class FullReplica:
         """Close the connection that replicates the whole database. Later requests raise Unreachable."""
         with self._lock:
             self._closed = True
-            database, self._full_replica = self._full_replica, None
+            database = self._full_replica
+            self._full_replica = None
             if self._timer is not None:
                 self._timer.cancel()
         if database is not None:
@@ -165,7 +166,8 @@ class FullReplica:
             if remaining > 0:
                 self._expire_in(remaining)
                 return
-            database, self._full_replica = self._full_replica, None
+            database = self._full_replica
+            self._full_replica = None
         database.close()
 
 

@@ -260,7 +260,8 @@ def summary(before: Form, after: Form) -> str:
 
     If the topology was created or destroyed, the summary counts its networks, nodes and links.
     """
-    old, new = before.get("topology", {}), after.get("topology", {})
+    old = before.get("topology", {})
+    new = after.get("topology", {})
     if not old or not new:
         return describe_contents(old or new)
     descriptions = [

@@ -133,7 +133,8 @@ class JoinedNicRowBuilder:
         ip, problem = self._addresses(nic, former)
         if self._quota is not None and (exceeded := self._quota.take(nic.network, ip.split())):
             self._network(nic.network).release((nic.domain, nic.mac), ip.split())
-            ip, problem = "", exceeded
+            ip = ""
+            problem = exceeded
         if former is not None:
             zone = former.zone
             meter = former.meter
@@ -157,7 +158,8 @@ class JoinedNicRowBuilder:
         Return (addresses, '') on success and ('', reason) on failure.
         """
         former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
-        pool, holder = self._network(nic.network), (nic.domain, nic.mac)
+        pool = self._network(nic.network)
+        holder = (nic.domain, nic.mac)
         # A host that the VM has left may still lock its addresses. A lock does not name the NIC, so it can
         # replace a lost row only if the VM has one NIC in the network.
         locked = self._locked_addresses.get((nic.network, nic.domain), [])

@@ -43,7 +43,8 @@ TAKEOVER_TIMEOUT = scaled(10.0)
 """The host that owns a VM has this many seconds to dispute another host's claim on the VM."""
 
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
-_NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
+_NOT_IN_TOPOLOGY = 1 << 10
+_NOT_THE_HOLDER = 1 << 11
 """Penalty points that decide a conflict between two VM NICs. The NIC with fewer points wins.
 
 A NIC gets points if it uses another VM's name, address or conntrack zone, or if the host that reports it does
@@ -88,7 +89,8 @@ class TakeoverClock:
 
         A timer is kept only if `due_at` has queried it since the previous call of this method.
         """
-        self._previous, self._due = self._due, {}
+        self._previous = self._due
+        self._due = {}
 
     def due_at(self, takeover: Takeover) -> float:
         """Return the monotonic time at which a host's attempt to take over a VM becomes valid.
@@ -156,7 +158,8 @@ class Claims:
 
     def _find_holder(self, rows: Sequence[JoinedNic]) -> str:
         since = earliest_since([row for row in rows if self._takes_part(row.host)] or rows)
-        topology, domain = rows[0].topology, rows[0].domain
+        topology = rows[0].topology
+        domain = rows[0].domain
         chain = self._notes.chain(domain)
         if not chain or chain[-1] not in since:
             if chain:
@@ -206,7 +209,8 @@ class Claims:
     def _destinations(self, row: JoinedNic) -> set[str]:
         """Follow a VM's chain of migrations from `row.host`, and return every destination host."""
         targets = {move.host: move.to for move in self._moves if move.node == row.name}
-        hosts, host = set[str](), row.host
+        hosts = set[str]()
+        host = row.host
         while host in targets:
             host = targets.pop(host)
             hosts.add(host)

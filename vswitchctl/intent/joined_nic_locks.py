@@ -66,7 +66,8 @@ class OwnNotes:
 
         A host whose row this host has disputed comes last, because the VM has already left that host.
         """
-        place, holder = self.places.get(domain, ""), self.claims.holders[domain]
+        place = self.places.get(domain, "")
+        holder = self.claims.holders[domain]
         if place in hosts:
             return place
         disputed = self.notes.disputed_hosts(self.host, domain)

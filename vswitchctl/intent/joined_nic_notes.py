@@ -29,14 +29,22 @@ from vswitchctl.memo import function_cache
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER
 
-LOCK, HANDOVER, DISPUTE, VETO = "lock", "handover", "dispute", "veto"
-RESERVATION, VOID = "reservation", "void"
+LOCK = "lock"
+HANDOVER = "handover"
+DISPUTE = "dispute"
+VETO = "veto"
+RESERVATION = "reservation"
+VOID = "void"
 """The kinds of VM ownership records in the database. See `Note`.
 
 VOID marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves.
 """
 
-VM, MAC, ADDRESS, NAME, ZONE = "vm", "mac", "address", "name", "zone"
+VM = "vm"
+MAC = "mac"
+ADDRESS = "address"
+NAME = "name"
+ZONE = "zone"
 """The prefixes of database lock names. For example, a MAC address is locked as 'mac <address>'."""
 
 _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
@@ -190,7 +198,8 @@ def decode_note(row: Any) -> Note | None:
     """Return None for the row of a NIC, which has a network."""
     if row.network:
         return None
-    topology, kind = row.topology, row.problem
+    topology = row.topology
+    kind = row.problem
     subject = row.domain.removeprefix(f"{topology} ")
     if kind == LOCK and row.uuid != _lock_id(f"{topology} {subject}"):
         kind = VOID

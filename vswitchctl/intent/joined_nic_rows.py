@@ -89,7 +89,8 @@ class JoinedNicsCommand(IntentCommand):
     @property
     def done(self) -> bool:
         """Return whether this host's rows are up to date. The caller must hold the connection's lock."""
-        notes, own = read_notes(self._replica.tables), self._own()
+        notes = read_notes(self._replica.tables)
+        own = self._own()
         desired = self._desired(notes)
         return desired == own and self._desired_notes(desired, notes) == self._own_notes(notes)
 
@@ -197,7 +198,8 @@ def _desired_rows(
     used_zones: frozenset[int],
 ) -> tuple[Mapping[Key, JoinedNic], frozenset[int]]:
     """Return a host's rows in one topology, and the conntrack zones that are in use afterwards."""
-    claims, zones = Claims(reported, notes, stored.hosts, clock), set(used_zones)
+    claims = Claims(reported, notes, stored.hosts, clock)
+    zones = set(used_zones)
     rows = JoinedNicRowBuilder(host, stored, claims.rows, sorted(known), nics, zones)
     rows.avoid([lock for lock in notes.locks.values() if lock.host != host])
     rows.reservations = notes.reservations

@@ -99,7 +99,8 @@ def find_shifts(
     moved = defaultdict[str, list[tuple[str, int, int]]](list)
     for entity, source in current.items():
         if (old_source := stored.get(entity, source)) != source:
-            (old_file, old_line), (file, line) = _split_source(old_source), _split_source(source)
+            (old_file, old_line) = _split_source(old_source)
+            (file, line) = _split_source(source)
             if file == old_file and line and old_line:
                 moved[entity_section(entity)].append((file, old_line, line - old_line))
     shifts = LineShifts({name: ranges for name, lines in moved.items() if (ranges := tuple(_ranges(lines)))})

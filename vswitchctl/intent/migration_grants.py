@@ -80,10 +80,12 @@ class MigrationGrantStore(IntentClient):
 
 class _AddGrantCommand(IntentCommand):
     def __init__(self, host: str, digest: str) -> None:
-        self._host, self._digest = host, digest
+        self._host = host
+        self._digest = digest
 
     def run_idl(self, txn: Any) -> None:
-        table, now = txn.idl.tables[MIGRATION_GRANT], int(time.time())
+        table = txn.idl.tables[MIGRATION_GRANT]
+        now = int(time.time())
         for row in list(table.rows.values()):
             if row.created < now - MAX_GRANT_AGE:
                 row.delete()

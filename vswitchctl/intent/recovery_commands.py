@@ -46,7 +46,8 @@ class ReassignVmCommand(IntentCommand):
 
     def _operations(self) -> list[Operation]:
         new_host, topology, node = self._arrival[:3]
-        tables, stored = self._replica.tables, self._replica.documents().get(topology)
+        tables = self._replica.tables
+        stored = self._replica.documents().get(topology)
         vm = None if stored is None else stored.topology.nodes.get(node)
         if stored is None or not isinstance(vm, Vm) or self._arrival not in read_arrivals(tables):
             return []

@@ -68,7 +68,8 @@ class Replica:
         self._idl = idl
         self._host = host
         self.takeovers = TakeoverClock()
-        self._claims_outdated, self._claims_were_read = True, False
+        self._claims_outdated = True
+        self._claims_were_read = False
         self._claim_inputs: tuple[object, ...] = ()
         self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
@@ -200,7 +201,8 @@ class Replica:
         """
         if handed == self.handed:
             return False
-        self.handed, self._idl.unread = handed, True
+        self.handed = handed
+        self._idl.unread = True
         return True
 
     def expect(self, part: Part) -> None:
@@ -256,8 +258,10 @@ class Replica:
         if self._idl.half:
             return self._entries
         if self._idl.unread:
-            self._intent, self._claims_outdated = None, True
-        rewritten, rows = self._idl.rewritten, self._idl.tables[TOPOLOGY.name].rows
+            self._intent = None
+            self._claims_outdated = True
+        rewritten = self._idl.rewritten
+        rows = self._idl.tables[TOPOLOGY.name].rows
         touched = self._idl.take_touched()
         for uuid in self._entries.keys() - rows.keys():
             del self._entries[uuid]
@@ -367,7 +371,8 @@ class _RowRefresher:
 
     def part(self, part: Part) -> Part:
         uuid = cast(UUID, part.row)
-        row, changed = self.tables[part.table.name].rows[uuid], self.touched.get(uuid) or set()
+        row = self.tables[part.table.name].rows[uuid]
+        changed = self.touched.get(uuid) or set()
         columns = part.columns | {
             name: getattr(row, name) for name in changed.intersection(_columns(part.table))
         }
@@ -429,7 +434,8 @@ class _RowRefresher:
         `keys` identifies the modified and the deleted rows. Return None if the whole list must be indexed
         again, for example because a row was modified or because two rows share a name.
         """
-        former, rows = part.parts[column], self.tables[table.name].rows
+        former = part.parts[column]
+        rows = self.tables[table.name].rows
         if not (former and table.identity):
             return None
         cached = dict(zip(map(attrgetter("row.int"), former.values()), former, strict=True))

@@ -290,7 +290,8 @@ class ReportStore(IntentClient):
         def have_changed() -> bool:
             # The connection also wakes its waiters for messages that change no row.
             nonlocal compared
-            previous, compared = compared, self._connection.idl.change_seqno
+            previous = compared
+            compared = self._connection.idl.change_seqno
             return compared != previous and self._reports(topology) != seen
 
         with self._connection.updated:

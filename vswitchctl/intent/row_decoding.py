@@ -199,7 +199,8 @@ def sources_of(root: Part) -> Mapping[str, str]:
 
     Objects with an unknown location are omitted.
     """
-    stored, text = row_sources(root), valid_shifts_text(root.columns)
+    stored = row_sources(root)
+    text = valid_shifts_text(root.columns)
     if not text:
         return stored
     shifts = root.work_out("line shifts", LineShifts.decode, text)

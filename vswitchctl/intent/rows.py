@@ -201,7 +201,9 @@ def to_part(
 
 def encode_topology(after: Stored) -> Part:
     """Convert a topology and its IDs to rows in default order. Omit the rows that reserve resources."""
-    topology, home, zones = after.topology, after.home, after.zones
+    topology = after.topology
+    home = after.home
+    zones = after.zones
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", after.sources)
     root.columns |= shift_columns("", 0)
     for part in root.parts[NETWORKS].values():
@@ -222,7 +224,9 @@ def encode_topology(after: Stored) -> Part:
 
 def claim_rows(after: Stored, stored: Mapping[Key, Part]) -> dict[Key, Part]:
     """Return the rows that reserve a topology's devices and IDs. Reuse unchanged rows from `stored`."""
-    name, rows, seen = after.topology.name, dict[Key, Part](), dict[str, int]()
+    name = after.topology.name
+    rows = dict[Key, Part]()
+    seen = dict[str, int]()
     for host, resource, entity in sorted(
         (host or after.home, resource, entity)
         for host, resource, entity in claims(after.topology, after.zones, after.vnis)

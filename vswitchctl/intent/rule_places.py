@@ -83,7 +83,8 @@ def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
         length = bisect_right(lowest, place - index)
         if length:
             predecessors[index] = last[length - 1]
-        lowest[length : length + 1], last[length : length + 1] = [place - index], [index]
+        lowest[length : length + 1] = [place - index]
+        last[length : length + 1] = [index]
     index = last[-1] if last else -1
     while index >= 0:
         yield index

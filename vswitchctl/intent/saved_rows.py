@@ -82,7 +82,8 @@ class UnsavedRows:
         held = _held_topologies(tables)
         # The file has missed the changes of a topology that is no longer held, so all rows are written again.
         changed = self._changed if self._held <= held else None
-        self._changed, self._held = {}, held
+        self._changed = {}
+        self._held = held
         if changed is None:
             rows = [
                 ChangedRow(table, uuid, snapshot_row(row))

@@ -66,7 +66,8 @@ class SealCommand(IntentCommand):
             txn.add_op(operation)
 
     def _operations(self) -> Iterator[Operation]:
-        tables, stored = self._replica.tables, self._replica.documents().get(self._name)
+        tables = self._replica.tables
+        stored = self._replica.documents().get(self._name)
         if stored is None:
             return
         ids = move_ids(tables, self._name)

@@ -33,7 +33,8 @@ def to_shared_part(after: Stored, old: Part) -> Part:
 
     The result equals the result of `to_part`, which encodes every row again.
     """
-    topology, outdated = after.topology, _outdated_entities(after, old)
+    topology = after.topology
+    outdated = _outdated_entities(after, old)
     old_nodes = {key: row for column in _NODE_LISTS for key, row in old.parts[column].items()}
     changed = {
         name: node

@@ -448,7 +448,8 @@ CLAIMS = "claims"
 The list is computed and is not part of the `Topology` model, so the table definition below omits it.
 """
 
-LINE_SHIFTS, LINE_SHIFTS_REVISION = "line_shifts", "line_shifts_revision"
+LINE_SHIFTS = "line_shifts"
+LINE_SHIFTS_REVISION = "line_shifts_revision"
 """These columns hold corrections for the line numbers stored in other rows. See `line_shifts.py`."""
 
 TOPOLOGY = Table(
@@ -487,11 +488,14 @@ Topology table is filtered by host instead. The Claim table is read only by clie
 
 HOST = "Host"
 APPLIED = "Applied"
-FAILED_TUNNEL, MOVE, ARRIVAL = "Failed_Tunnel", "Move", "Arrival"
+FAILED_TUNNEL = "Failed_Tunnel"
+MOVE = "Move"
+ARRIVAL = "Arrival"
 """Hosts report failed tunnels and migrating VMs in these tables. See `own_rows.py`."""
 MEMBER = "Member"
 """The table of the VM NICs that users attached to a network in libvirt. See `member_rows.py`."""
-MIGRATION, DEPARTURE = "Migration", "Departure"
+MIGRATION = "Migration"
+DEPARTURE = "Departure"
 """Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
 TUNNEL_KEY = "Tunnel_Key"
 """Each host publishes its public WireGuard key in this table."""

@@ -142,7 +142,8 @@ class TopologyStore(IntentClient):
     def histories(self) -> Mapping[str, tuple[Generation, ...]]:
         """Return the histories of all existing and destroyed topologies, by topology name."""
         with self._reading():
-            intent, past = self._replica.intent(), read_histories(self._replica.tables)
+            intent = self._replica.intent()
+            past = read_histories(self._replica.tables)
             histories = {name: _generations(intent.get(name), past.get(name)) for name in {**intent, **past}}
         return {name: generations for name, generations in histories.items() if generations}
 
@@ -180,7 +181,8 @@ class TopologyStore(IntentClient):
         Generations that the history lacks are left out.
         """
         with self._reading():
-            stored, past = self._replica.stored(name), self._replica.past(name)
+            stored = self._replica.stored(name)
+            past = self._replica.past(name)
             if stored is None or past is None or not past.fits(stored.generation):
                 return {}
             patches = {number: past.back(number) for number in past.rows if oldest <= number < past.latest}
@@ -199,7 +201,8 @@ class TopologyStore(IntentClient):
         """
         with self._reading():
             numbers = [entry.number for entry in self._history(name)]
-            stored, past = self._replica.stored(name), self._replica.past(name)
+            stored = self._replica.stored(name)
+            past = self._replica.past(name)
             if stored is not None and stored.generation == generation:
                 return stored.topology, stored.sources
             if past is None or generation not in numbers:

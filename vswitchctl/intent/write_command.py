@@ -109,7 +109,8 @@ class WriteCommand(UserWrite):
         waiting = unconfirmed_at(tables, self._name, old_generation)
         self._check_preconditions(before, old_generation, waiting)
         prepared = self._request.prepare(self._replica.basis(self._name))
-        change, after = prepared.change, prepared.after
+        change = prepared.change
+        after = prepared.after
 
         is_new = before is None or before.topology != after.topology or _is_renumbered(before, after)
         past = self._replica.past(self._name)
@@ -124,7 +125,8 @@ class WriteCommand(UserWrite):
             needs_sources = self.is_document
         else:
             reuse = old_rows is not None and self._replica.is_complete(old_rows)
-            rows, needs_sources = rebuild_rows(old_rows, row_version, reuse=reuse), True
+            rows = rebuild_rows(old_rows, row_version, reuse=reuse)
+            needs_sources = True
         revision = old_rows.columns["revision"] if old_rows is not None else 0
         rows.columns = {**rows.columns, "generation": generation, "revision": revision}
         rows.columns |= shift_columns(shifts, revision)
@@ -189,7 +191,8 @@ class WriteCommand(UserWrite):
         if self.is_document and any(
             parse_version(row.version) < FIRST_RELEASE for row in self._replica.hosts()
         ):
-            shifts, sources = LineShifts(), after.sources
+            shifts = LineShifts()
+            sources = after.sources
         elif self.is_document and change.sources:
             shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(stored))
         else:

@@ -76,7 +76,8 @@ class _LoggedCommand(IntentCommand):
                 self.result = attempt.result
                 return
         numbers = [row.number for row in log.values()]
-        oldest, number = min(numbers, default=0), max(numbers, default=0) + 1
+        oldest = min(numbers, default=0)
+        number = max(numbers, default=0) + 1
         if any(attempt.number < oldest for attempt in self._undecided):
             raise Unreachable(
                 f"the reply of the intent database was lost, and many other writes followed. {MAYBE_STORED}",
@@ -89,7 +90,8 @@ class _LoggedCommand(IntentCommand):
             if not self._undecided:
                 raise
             # The refusal is true only if no earlier attempt arrives later, so take that attempt's number.
-            operations, self.result = [], refusal
+            operations = []
+            self.result = refusal
         attempt = _Attempt(number, uuid4(), self.result)
         self._undecided.append(attempt)
         for operation in (*_append_operations(attempt), *operations):
@@ -97,7 +99,8 @@ class _LoggedCommand(IntentCommand):
 
 
 def _append_operations(attempt: _Attempt) -> list[Operation]:
-    later, expired = ["number", ">=", attempt.number], ["number", "<=", attempt.number - LOG_LENGTH]
+    later = ["number", ">=", attempt.number]
+    expired = ["number", "<=", attempt.number - LOG_LENGTH]
     is_empty = {"timeout": 0, "until": "==", "columns": ["number"], "rows": []}
     return [
         {"op": "wait", "table": WRITE_LOG, "where": [later], **is_empty},

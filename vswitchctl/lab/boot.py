@@ -75,7 +75,8 @@ def _set_up(directory: Path) -> None:
         # See "whiteouts" in the kernel's Documentation/filesystems/overlayfs.rst.
         os.setxattr(empty_directory, "trusted.overlay.opaque", b"y")
     for name in OVERLAY_DIRECTORIES:
-        upper, work = directory / name, directory / f".{name}"
+        upper = directory / name
+        work = directory / f".{name}"
         mount("overlay", f"/{name}", "overlay", f"lowerdir=/{name},upperdir={upper},workdir={work}")
     mount("proc", "/proc", "proc")
     mount("sysfs", "/sys", "sysfs")  # Make /sys show the lab host's own network devices.

@@ -192,7 +192,8 @@ class Lab:
             self._form_cluster(plan, new_hosts, report)
 
     def _power_on(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        machine, hosts_lines = self.machine(host), [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
+        machine = self.machine(host)
+        hosts_lines = [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
         if machine.pid is None:
             report(host.name, "power")
             extra_files = libvirt.files(host.name, host.management) if plan.libvirt else {}

@@ -27,7 +27,8 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
     `devices` maps each host to its tunnel NIC. Tunnel NICs are skipped, because they are already connected to
     the underlay network.
     """
-    lans, node_hosts = wires(topology).lans, placement(topology)
+    lans = wires(topology).lans
+    node_hosts = placement(topology)
     graph = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
     switches = []
     for group in nx.connected_components(graph):

@@ -24,7 +24,8 @@ class Switches:
     """Manages the emulated physical switches of a lab. All methods are thread-safe and idempotent."""
 
     def __init__(self, plan: LabPlan, machine: Machine) -> None:
-        self._plan, self._machine = plan, machine
+        self._plan = plan
+        self._machine = machine
 
     def lay(self) -> None:
         """Create the missing switches, and reconnect every unplugged uplink."""

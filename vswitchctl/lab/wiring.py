@@ -38,12 +38,16 @@ Wire = FaultKind
 
 WIRES: Final[tuple[Wire, ...]] = ("link", "mgmt")
 
-MANAGEMENT_BRIDGE, MANAGEMENT_MTU = "mgmt", 1500
+MANAGEMENT_BRIDGE = "mgmt"
+MANAGEMENT_MTU = 1500
 PING_GROUPS: Final = Path("/proc/sys/net/ipv4/ping_group_range")
 IPV6_ADDR_GEN_MODE: Final = Path("/proc/sys/net/ipv6/conf/default/addr_gen_mode")
 
-NFPROTO_BRIDGE, NF_DROP, NF_ACCEPT = 7, 0, 1
-META_OIFNAME, NETWORK_HEADER = 7, 1
+NFPROTO_BRIDGE = 7
+NF_DROP = 0
+NF_ACCEPT = 1
+META_OIFNAME = 7
+NETWORK_HEADER = 1
 """These netfilter constants come from linux/netfilter.h and linux/netfilter/nf_tables.h."""
 
 SOURCE_ADDRESS_OFFSETS: Final = {4: 12, 16: 8}
@@ -85,7 +89,8 @@ class Underlay:
     """Manages the links between lab hosts. All methods are thread-safe and idempotent."""
 
     def __init__(self, plan: LabPlan, machine: Machine) -> None:
-        self._plan, self._machine = plan, machine
+        self._plan = plan
+        self._machine = machine
 
     def lay(self) -> None:
         """Create the bridges of the underlay and the management network, and enable routing."""

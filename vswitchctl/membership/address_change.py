@@ -61,8 +61,10 @@ class AddressChange:
 
     def __init__(self, settings: Settings, address: str, members: Mapping[str, str]) -> None:
         """Check the new addresses of this host and of other members, without changing anything."""
-        self._host, self._credentials = settings.host, Credentials(settings.pki_dir)
-        self._role, self._server = DatabaseRole(settings), IntentServer(settings)
+        self._host = settings.host
+        self._credentials = Credentials(settings.pki_dir)
+        self._role = DatabaseRole(settings)
+        self._server = IntentServer(settings)
         self._cluster = self._read_record(settings)
         ip = parse_ip(address)
         check_own_address(ip, "add the address to a network interface of this host first")
@@ -83,7 +85,8 @@ class AddressChange:
         return cluster
 
     def _check_members(self) -> None:
-        members, ip = self._cluster.members, self._location.ip
+        members = self._cluster.members
+        ip = self._location.ip
         for name in sorted(self._hints.keys() - members.keys()):
             raise NotFound(
                 f"the cluster has no member '{name}'",
@@ -170,7 +173,8 @@ class AddressChange:
         self, location: Location | None, failures: dict[str, str]
     ) -> Iterator[tuple[str, Contact, Grant]]:
         """Yield the grant of each other member that has a quorum, and add the errors to `failures`."""
-        skipped, deadline = {self._host}, math.inf
+        skipped = {self._host}
+        deadline = math.inf
         for name, member in possible_contacts(self._cluster, self._hints_to_try()):
             if name in skipped:
                 continue
@@ -214,7 +218,8 @@ class AddressChange:
 
     def _rewrite_log(self, place: str) -> None:
         """Write the new addresses of all members into this member's Raft log."""
-        known, wanted = self._credentials.known_members.hints(), self._wanted_addresses()
+        known = self._credentials.known_members.hints()
+        wanted = self._wanted_addresses()
         # An earlier run of the command may have written a wrong address.
         corrected = {
             member.location.moved_to(known[name]).raft: wanted[member.location.raft]
@@ -226,7 +231,8 @@ class AddressChange:
             self._server.down()
             # The hint with the wrong address is deleted once the cluster has stored the right one.
             result = {addresses.get(address, address) for address in read_addresses(self._server.file)}
-            strays, missing = result - set(wanted.values()), set(wanted.values()) - result
+            strays = result - set(wanted.values())
+            missing = set(wanted.values()) - result
             if len(strays) == len(missing) == 1:
                 addresses[strays.pop()] = missing.pop()
             replace_addresses(self._server.file, addresses)

@@ -31,7 +31,8 @@ class Administration:
                 if remote.startswith("ssl:")
                 else "run the command on a member, or create a cluster: vswitchctl cluster init",
             )
-        self._host, self._settings = settings.host, settings
+        self._host = settings.host
+        self._settings = settings
         self._store = RosterStore(settings)
         self._credentials = Credentials(settings.pki_dir)
         self._database = Cluster(settings)

@@ -37,7 +37,8 @@ class Agent:
     """Requests this host's credentials from a member, and installs them."""
 
     def __init__(self, settings: Settings, is_stopping: Callable[[], bool]) -> None:
-        self._host, self._settings = settings.host, settings
+        self._host = settings.host
+        self._settings = settings
         self._is_stopping = is_stopping
         self._credentials = Credentials(settings.pki_dir)
         self._role = DatabaseRole(settings)
@@ -52,7 +53,8 @@ class Agent:
         VswitchctlError and OSError.
         """
         cluster = self._store_own_location(cluster)
-        credentials, request = self._credentials, self.build_request()
+        credentials = self._credentials
+        request = self.build_request()
         identity = credentials.identity_file, credentials.identity_key_file
         if may_register and not credentials.identity_file.exists():
             self._register(cluster, request)
@@ -77,7 +79,8 @@ class Agent:
         """Store the location of this member if its database server has moved, and return the new record."""
         if self._host not in cluster.members or not self._role.is_member:
             return cluster
-        recorded, actual = cluster.members[self._host].location, self._role.location()
+        recorded = cluster.members[self._host].location
+        actual = self._role.location()
         has_moved = actual.raft != recorded.raft or (actual.ip != recorded.ip and actual.database_ip is None)
         if not has_moved or not self._store.has_quorum():
             return cluster
@@ -91,7 +94,8 @@ class Agent:
 
     def describe_wrong_address(self) -> str:
         """Return a problem if only the setting `peer_listen` has received a new address, and otherwise ''."""
-        saved, configured = self._credentials.saved_record(), configured_location(self._settings).ip
+        saved = self._credentials.saved_record()
+        configured = configured_location(self._settings).ip
         member = saved.members.get(self._host) if saved else None
         recorded = member.location if member else self._recorded_location
         if recorded is None or recorded.ip == configured:
@@ -125,7 +129,8 @@ class Agent:
         credentials = self._credentials
         if (draft := credentials.draft_identity(self._host)) is None:
             return
-        renewal, key = request.changed(identity=draft.read_text()), credentials.identity_key_file
+        renewal = request.changed(identity=draft.read_text())
+        key = credentials.identity_key_file
         with suppress(Unreachable):  # The old identity is refused if an earlier attempt has replaced it.
             self._ask_members(cluster, renewal, credentials.identity_file, key)
         with suppress(Unreachable):  # The next request is made with the old identity, and reports the error.
@@ -136,7 +141,8 @@ class Agent:
     def _ask_members(self, cluster: ClusterRecord, request: Request, certificate: Path, key: Path) -> Grant:
         """Return the grant of the first member that has a quorum, or else the newest grant."""
         contacts = possible_contacts(cluster, self._credentials.known_members.hints())
-        grants, failures = [], []
+        grants = []
+        failures = []
         for name, member in sorted(
             contacts, key=lambda pair: pair[1].location.service in self._failed_services
         ):

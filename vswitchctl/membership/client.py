@@ -38,7 +38,8 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
 
     No other server receives the secret. Raises Forbidden, Unreachable, and UserError if the clocks differ.
     """
-    failures, has_other_ca = [], False
+    failures = []
+    has_other_ca = False
     for service in token.services:
         try:
             ca_request = Request(action="ca", host=token.host)

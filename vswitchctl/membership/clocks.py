@@ -39,7 +39,8 @@ def check_dates(certificate: str, subject: str) -> None:
     """Raise UserError unless a certificate is valid now. `subject` describes the certificate."""
     if not pem.is_valid_now(certificate):
         loaded = pem.load(certificate)
-        start, end = loaded.not_valid_before_utc.timestamp(), loaded.not_valid_after_utc.timestamp()
+        start = loaded.not_valid_before_utc.timestamp()
+        end = loaded.not_valid_after_utc.timestamp()
         raise UserError(
             f"{subject} is valid from {_format(start)} to {_format(end)}, but the clock of this host has "
             f"{_format(time.time())}",

@@ -48,7 +48,8 @@ class Survey:
         """
         members = self.roster.cluster.members
         views = {name: self._view(name) for name in {*members, self.local} - {host}}
-        closed, reached = set(self.probed[host] if host == self.local else ()), set[int]()
+        closed = set(self.probed[host] if host == self.local else ())
+        reached = set[int]()
         for name, view in views.items():
             if host in view and (host in members or name == self.local):
                 closed.update(view[host])
@@ -71,8 +72,10 @@ class Survey:
 
 def survey(settings: Settings, roster: Roster) -> Survey:
     """Probe the ports of all hosts, and ask each daemon what it can reach."""
-    local, addresses = settings.host, peer_addresses(roster)
-    reports, failures = {}, {}
+    local = settings.host
+    addresses = peer_addresses(roster)
+    reports = {}
+    failures = {}
     with closing(Peers(local, lambda: addresses, Directory(settings.pki_dir))) as peers:
         replies = peers.ask_all(REQUEST, addresses)
         probed = find_closed_ports({name: _sockets(roster, local, name) for name in addresses})
@@ -89,5 +92,6 @@ def survey(settings: Settings, roster: Roster) -> Survey:
 
 
 def _sockets(roster: Roster, source: str, target: str) -> list[tuple[str, int]]:
-    location, members = roster.contacts[target].location, roster.cluster.members
+    location = roster.contacts[target].location
+    members = roster.cluster.members
     return member_sockets(location, from_member=source in members) if target in members else [location.daemon]

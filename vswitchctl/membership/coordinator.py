@@ -33,7 +33,8 @@ class Coordinator:
         self._store = RosterStore(settings)
         self._credentials = Credentials(settings.pki_dir)
         self._database = Cluster(settings, DATABASE_TIMEOUT)
-        self._step, self._step_started = 0, 0.0
+        self._step = 0
+        self._step_started = 0.0
 
     def run(self) -> bool:
         """Make the next necessary change to the members or the CAs.
@@ -63,7 +64,8 @@ class Coordinator:
         return self._resize(roster)
 
     def _resize(self, roster: Roster) -> Roster:
-        members, wanted = roster.cluster.members, decisions.wanted_member_count(roster)
+        members = roster.cluster.members
+        wanted = decisions.wanted_member_count(roster)
         if len(members) == wanted:
             return roster
         raft = self._database.raft_status()

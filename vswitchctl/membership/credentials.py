@@ -47,7 +47,8 @@ class Credentials:
 
     def draft_identity(self, host: str) -> Path | None:
         """Return the file of the replacement for an identity that is not valid yet, or None."""
-        draft, identity = self.identity_file.with_suffix(".new"), read_if_present(self.identity_file)
+        draft = self.identity_file.with_suffix(".new")
+        identity = read_if_present(self.identity_file)
         if identity and not draft.exists() and not pem.has_started(identity):
             write_if_changed(draft, pem.create_identity(self._key("identity"), host))
         return draft if draft.exists() else None
@@ -106,7 +107,8 @@ class Credentials:
     def check_grant(self, grant: Grant, *, replace: bool = False) -> None:
         """Raise UserError if `install` would write a certificate that is not valid by this host's clock."""
         for kind, certificate in grant.certificates.items():
-            pki, bundle = self.pki[kind], grant.ca_bundle(kind)
+            pki = self.pki[kind]
+            bundle = grant.ca_bundle(kind)
             if replace or _needs_renewal(pki, grant, kind):
                 check_dates(certificate, "the new certificate of this host")
             if not pem.have_same_content(read_if_present(pki.ca), bundle):
@@ -123,7 +125,8 @@ class Credentials:
         retain_cluster_key(self.pki["members"])
         renewed = []
         for kind, certificate in grant.certificates.items():
-            pki, trust = self.pki[kind], grant.cluster.trust[kind]
+            pki = self.pki[kind]
+            trust = grant.cluster.trust[kind]
             if not pem.have_same_content(read_if_present(pki.ca), bundle := grant.ca_bundle(kind)):
                 write_private(pki.ca, bundle.encode())
             if grant.ca_keys:

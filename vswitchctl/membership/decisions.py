@@ -39,8 +39,11 @@ def demote(roster: Roster, leader: str) -> Roster:
 
 def move_host(roster: Roster, name: str, location: Location) -> Roster:
     """Give a host a new location, and its next certificate the new addresses. Raises Conflict."""
-    host, contact, members = roster.hosts[name], roster.contacts[name], roster.cluster.members
-    ips, old_ips = tuple(map(str, location.ips)), tuple(map(str, contact.location.ips))
+    host = roster.hosts[name]
+    contact = roster.contacts[name]
+    members = roster.cluster.members
+    ips = tuple(map(str, location.ips))
+    old_ips = tuple(map(str, contact.location.ips))
     if location == contact.location:
         return roster
     check_addresses_are_free(roster, name, location)
@@ -113,7 +116,8 @@ def continue_rotation(roster: Roster, raft_addresses: Collection[str], *, is_ove
     If the step has timed out (`is_overdue`), only a majority of the database servers must be ready. That
     majority ensures that the database keeps its quorum.
     """
-    cluster, lagging = roster.cluster, lagging_hosts(roster)
+    cluster = roster.cluster
+    lagging = lagging_hosts(roster)
     ready = {member.location.raft for name, member in cluster.members.items() if name not in lagging}
     has_majority = 2 * len(ready.intersection(raft_addresses)) > len(raft_addresses)
     if not has_majority or (lagging and not is_overdue):

@@ -55,7 +55,8 @@ class Issuer:
         return self._grant(self._store.update(store_report), request).changed(is_current=has_quorum)
 
     def _grant(self, roster: Roster, request: Request) -> Grant:
-        cluster, host = roster.cluster, roster.hosts[request.host]
+        cluster = roster.cluster
+        host = roster.hosts[request.host]
         if host.removed:
             return Grant(cluster=cluster, is_removed=True)
         # Only a 'sync' request receives CA keys. A repeated 'join' request does not prove that the client has
@@ -86,7 +87,8 @@ class Issuer:
 
 
 def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
-    name, invitation = request.host, roster.invitations.get(request.host)
+    name = request.host
+    invitation = roster.invitations.get(request.host)
     remedy = f"to get a new token, run on a member: vswitchctl cluster invite {name}"
     if invitation is None or not hmac.compare_digest(invitation.digest, digest(request.secret)):
         raise Forbidden("the token is wrong, or its invitation was replaced or withdrawn", remedy)
@@ -115,7 +117,8 @@ def _check_location(roster: Roster, location: Location | None, source_ip: str) -
 
 
 def _adopt(roster: Roster, request: Request, certificate: str) -> Roster:
-    name, trust = request.host, roster.cluster.trust
+    name = request.host
+    trust = roster.cluster.trust
     is_member = _is_certificate_of(certificate, name, trust["members"].signer)
     is_host = _is_certificate_of(certificate, name, trust["hosts"].signer)
     # The TLS handshake has not checked the dates.
@@ -142,7 +145,8 @@ def _register(roster: Roster, request: Request, host: HostRecord) -> Roster:
 
 
 def _with_report(roster: Roster, request: Request) -> Roster:
-    name, host = request.host, roster.hosts[request.host]
+    name = request.host
+    host = roster.hosts[request.host]
     host = host.changed(
         step=min(request.step, roster.cluster.step), serving=request.serving, needs_announcement=False
     )
@@ -150,7 +154,8 @@ def _with_report(roster: Roster, request: Request) -> Roster:
         names = dict.fromkeys((*host.names, *_certified_names(roster, request)))
         host = host.changed(names=tuple(text for text in names if text not in host.former_ips))
     if request.resigned and name in roster.cluster.members:
-        roster, host = roster.without_member(name), host.changed(eligible=False)
+        roster = roster.without_member(name)
+        host = host.changed(eligible=False)
     roster = roster.with_host(name, host)
     return _with_identity(roster, name, request.identity) if request.identity else roster
 

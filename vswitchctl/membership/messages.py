@@ -94,7 +94,8 @@ def send_message(connection: socket.socket, message: Record) -> None:
 
 def receive_message(connection: socket.socket) -> bytes:
     """Read one line within the limits of size and time. Raises OSError."""
-    deadline, message = time.monotonic() + MESSAGE_TIMEOUT, b""
+    deadline = time.monotonic() + MESSAGE_TIMEOUT
+    message = b""
     while not message.endswith(b"\n"):
         if (remaining := deadline - time.monotonic()) <= 0:
             raise TimeoutError("the message did not arrive in time")

@@ -39,9 +39,12 @@ AUDIT = logging.getLogger("vswitchctl.audit")
 
 MAX_CONNECTIONS: Final = 128
 MAX_CONNECTIONS_PER_CLIENT: Final = 8
-MAX_CONNECTION_RATE, MAX_CONNECTION_BURST = 5.0, 50
-MAX_JOIN_RATE, MAX_JOIN_BURST = 0.1, 5
-MAX_WARNING_RATE, MAX_WARNING_BURST = 0.1, 3
+MAX_CONNECTION_RATE = 5.0
+MAX_CONNECTION_BURST = 50
+MAX_JOIN_RATE = 0.1
+MAX_JOIN_BURST = 5
+MAX_WARNING_RATE = 0.1
+MAX_WARNING_BURST = 3
 """Each rate counts the events per second for one client address."""
 
 ACCEPT_RETRY_INTERVAL: Final = 1.0
@@ -63,7 +66,8 @@ class MembershipServer:
         self._credentials = credentials
         self._issuer = Issuer(store, credentials)
         self._lock = threading.Lock()
-        self._all_slots, self._client_slots = Slots(MAX_CONNECTIONS), Slots(MAX_CONNECTIONS_PER_CLIENT)
+        self._all_slots = Slots(MAX_CONNECTIONS)
+        self._client_slots = Slots(MAX_CONNECTIONS_PER_CLIENT)
         self._connections = Buckets(MAX_CONNECTION_RATE, MAX_CONNECTION_BURST)
         self._joins = Buckets(MAX_JOIN_RATE, MAX_JOIN_BURST)
         self._warnings = Buckets(MAX_WARNING_RATE, MAX_WARNING_BURST)
@@ -129,7 +133,8 @@ class MembershipServer:
         """Return a context that accepts the identities of all hosts and the certificates of both CAs."""
         identities = sorted(host.contact.identity for host in roster.hosts.values() if host.contact)
         accepted = "".join((*identities, *(trust.signer for trust in roster.cluster.trust.values())))
-        cached, inputs = self._cached_context, accepted + self._credentials.identity_file.read_text()
+        cached = self._cached_context
+        inputs = accepted + self._credentials.identity_file.read_text()
         if cached is not None and cached[0] == inputs:
             return cached[1]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -144,7 +149,8 @@ class MembershipServer:
 
     def _choose_certificate(self, connection: Any, server_name: str | None, _: Any) -> None:
         if server_name == JOIN_SERVER_NAME:
-            pki, context = self._credentials.pki["members"], ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            pki = self._credentials.pki["members"]
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(pki.certificate, pki.key)
             connection.context = context
 

@@ -45,7 +45,9 @@ def check_host_name(name: str) -> None:
 def create_cluster(settings: Settings, address: str | None) -> Settings:
     """Create a cluster, or convert a cluster that the `db` commands created. Return the new settings."""
     check_host_name(settings.host)
-    credentials, role, store = Credentials(settings.pki_dir), DatabaseRole(settings), RosterStore(settings)
+    credentials = Credentials(settings.pki_dir)
+    role = DatabaseRole(settings)
+    store = RosterStore(settings)
     if credentials.removal_mark.exists():
         raise Conflict(
             "this host still has the state of the cluster from which it was removed",
@@ -100,7 +102,8 @@ def _check_ca_keys(credentials: Credentials, role: DatabaseRole) -> None:
 
 
 def _create_database(settings: Settings, credentials: Credentials, store: RosterStore) -> None:
-    pki, location = credentials.pki["hosts"], configured_location(settings)
+    pki = credentials.pki["hosts"]
+    location = configured_location(settings)
     if not pki.ca.exists():
         authority.init(pki)
     certificate = read_if_present(pki.certificate)
@@ -127,7 +130,8 @@ def join_cluster(
     _check_can_join(settings, token, replace)
     settings = settings.model_copy(update={"host": token.host})
     settings = _choose_address(settings, address, tuple(ip for ip, _ in token.services))
-    credentials, location = Credentials(settings.pki_dir), configured_location(settings)
+    credentials = Credentials(settings.pki_dir)
+    location = configured_location(settings)
     # The new keys are kept after a failure, because a retry with the same token must use the same keys.
     draft = Credentials(settings.pki_dir, credentials.directory.with_suffix(".new"))
     request = Request(

@@ -87,15 +87,18 @@ def read_status(settings: Settings) -> MembershipView:
         return MembershipView(role="removed", problems=("this host was removed from its cluster",))
     if Embedded(settings).intent_is_private:
         return MembershipView(role="standalone")
-    database, servers = Cluster(settings), None
+    database = Cluster(settings)
+    servers = None
     if DatabaseRole(settings).is_member:
         store = RosterStore(settings)
         has_quorum = store.has_quorum()
         servers = {server.address: server for server in database.raft_status().members}
     else:
-        store, has_quorum = RosterStore(settings, _find_relay(settings)), True
+        store = RosterStore(settings, _find_relay(settings))
+        has_quorum = True
     with Identity(settings.pki_dir).shown():
-        roster, versions = store.read(), store.daemon_versions()
+        roster = store.read()
+        versions = store.daemon_versions()
     connections = survey(settings, roster)
     faults = {
         name: next(_find_faults(settings, connections, name, servers), None) for name in roster.contacts
@@ -150,11 +153,9 @@ def _find_faults(
 ) -> Iterator[_Fault]:
     """Yield why a host is not ready, causes before effects. Only a member has the Raft status `servers`."""
     roster = connections.roster
-    host, location, is_member = (
-        roster.hosts[name],
-        roster.contacts[name].location,
-        name in roster.cluster.members,
-    )
+    host = roster.hosts[name]
+    location = roster.contacts[name].location
+    is_member = name in roster.cluster.members
     if name == settings.host and (lost := [ip for ip in map(str, location.ips) if is_absent(ip)]):
         yield _Fault("address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}")
     if closed := connections.closed_ports(name):

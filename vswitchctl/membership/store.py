@@ -114,7 +114,8 @@ def _decode(rows: Mapping[RowKey, str]) -> Roster:
             "this cluster was set up with the 'pki' and 'db' commands, and does not manage its hosts yet",
             "run 'vswitchctl cluster init' on the member that has the CA keys",
         )
-    hosts, invitations = {}, {}
+    hosts = {}
+    invitations = {}
     for (kind, name), text in rows.items():
         if kind == "host":
             hosts[name] = HostRecord.model_validate_json(text)
@@ -132,7 +133,8 @@ def _records(roster: Roster) -> dict[RowKey, Record]:
 
 
 def _operations(rows: Mapping[RowKey, str], before: Roster, after: Roster) -> Iterator[dict[str, Any]]:
-    old, new = _records(before), _records(after)
+    old = _records(before)
+    new = _records(after)
     changed = {key for key in old.keys() | new.keys() if old.get(key) != new.get(key)}
     for key in changed | {CLUSTER_KEY}:
         expected = [{"record": rows[key]}] if key in rows else []

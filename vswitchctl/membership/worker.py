@@ -31,7 +31,8 @@ WATCH_INTERVAL: Final = 1.0
 RENEWAL_INTERVAL: Final = 3600.0
 """If nothing changes, the worker contacts a member at this interval."""
 
-MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.1, 5.0
+MIN_RETRY_INTERVAL = 0.1
+MAX_RETRY_INTERVAL = 5.0
 
 MIN_CLOCK_STEP: Final = 60.0
 """If the clock is set by at least this many seconds, the worker checks the certificates again."""
@@ -50,13 +51,17 @@ class MembershipWorker(Worker):
         self._database = database
         self._credentials = Credentials(settings.pki_dir)
         self._role = DatabaseRole(settings)
-        self._stopping, self._roster_changed = threading.Event(), threading.Event()
+        self._stopping = threading.Event()
+        self._roster_changed = threading.Event()
         self._agent = Agent(settings, self._stopping.is_set)
-        self._coordinator, self._announcer = Coordinator(settings), Announcer(settings)
+        self._coordinator = Coordinator(settings)
+        self._announcer = Announcer(settings)
         self._server: MembershipServer | None = None
         self._observed = ("", False, 0)
         self._is_synced = False
-        self._due, self._retry_interval, self._failing_since = 0.0, 0.0, math.inf
+        self._due = 0.0
+        self._retry_interval = 0.0
+        self._failing_since = math.inf
         self._problem = ""
         self._clock_offset = time.time() - time.monotonic()
 
@@ -88,7 +93,8 @@ class MembershipWorker(Worker):
         )
         is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
         if observed != self._observed or is_renewal_due or self._was_clock_set():
-            self._observed, self._is_synced = observed, False
+            self._observed = observed
+            self._is_synced = False
             self._due = self._retry_interval = 0.0
         if self._roster_changed.is_set() and self._is_synced:
             self._due = self._retry_interval = 0.0
@@ -100,7 +106,8 @@ class MembershipWorker(Worker):
         return min(WATCH_INTERVAL, max(0.0, self._due - time.monotonic()))
 
     def _was_clock_set(self) -> bool:
-        previous, self._clock_offset = self._clock_offset, time.time() - time.monotonic()
+        previous = self._clock_offset
+        self._clock_offset = time.time() - time.monotonic()
         return abs(self._clock_offset - previous) >= MIN_CLOCK_STEP
 
     def _attempt(self) -> bool:
@@ -164,7 +171,8 @@ class MembershipWorker(Worker):
     def _update_server(self) -> None:
         should_serve = self._role.is_member and self._credentials.identity_file.exists()
         if should_serve and self._server is None:
-            address, store = configured_location(self._settings).service, RosterStore(self._settings)
+            address = configured_location(self._settings).service
+            store = RosterStore(self._settings)
             self._server = MembershipServer(address, store, self._credentials, self._on_report)
         elif self._server is not None and not should_serve:
             self._server.close()

@@ -86,7 +86,8 @@ class ArrivedVms:
 
         Return, for each VM, how many dynamically learned MAC addresses were announced.
         """
-        guests, announced = tuple(guests), {}
+        guests = tuple(guests)
+        announced = {}
         if self._known is None:  # At startup, send RARP frames only for VMs that have migrated.
             self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:

@@ -151,7 +151,8 @@ class MigrationCoordinator(Watcher):
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
         last_pass = self.loop.snapshot().last_pass
         ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
-        documents, desired = self.store.documents(), last_pass.desired.ovs.ports
+        documents = self.store.documents()
+        desired = last_pass.desired.ovs.ports
         return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
 
     def _ask_incoming(self, guests: Collection[Guest]) -> None:

@@ -77,13 +77,15 @@ class OutgoingMigrations:
         for guest in guests:
             if guest.at != self._host:
                 continue
-            key, move = (guest.topology, guest.node), next(iter(expected_moves([guest])), None)
+            key = (guest.topology, guest.node)
+            move = next(iter(expected_moves([guest])), None)
             if guest.state is GuestState.RUNNING:
                 self._last_seen_running[key] = now
             if guest.state is GuestState.LEAVING or move is not None:
                 ran = self._last_seen_running.get(key, now)
                 migration = self._ways.setdefault(key, _OutgoingMigration(now, ran))
-                migration.move, migration.handover = move, ""
+                migration.move = move
+                migration.handover = ""
             else:
                 self._ways.pop(key, None)
 
@@ -92,7 +94,8 @@ class OutgoingMigrations:
 
         `moves` lists the VMs that this host has reported as moved to another host.
         """
-        former_count, now = len(self.kept), time.monotonic()
+        former_count = len(self.kept)
+        now = time.monotonic()
         while not self.aborted.empty():
             self.kept = *self.kept, Departure(time.time_ns() // 10**6, self.aborted.get(), 0, 0, 0)
         own_moves = set(moves)
@@ -101,12 +104,14 @@ class OutgoingMigrations:
             if (migration := self._ways.get(key)) is None:
                 continue
             if not migration.handover and migration.move is not None and migration.move in own_moves:
-                migration.handover, migration.handed = self._handover(migration.move), now
+                migration.handover = self._handover(migration.move)
+                migration.handed = now
             if guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
                 del self._ways[key]
                 self._last_seen_running.pop(key, None)
                 if migration.handover:
-                    migration.cleared, migration.domain = now, guest.domain
+                    migration.cleared = now
+                    migration.domain = guest.domain
                     self._awaiting_downtime.append(migration)
         self._awaiting_downtime = [
             migration for migration in self._awaiting_downtime if not self._record_departure(migration, now)
@@ -122,10 +127,8 @@ class OutgoingMigrations:
         downtime_ms = self._paused(migration.domain, migration.ran) if migration.domain else 0
         if downtime_ms is None and now < migration.cleared + MEASURED_SECONDS:
             return False
-        handover_ms, cleanup_ms = (
-            round((migration.handed - migration.still) * 1000),
-            round((migration.cleared - migration.handed) * 1000),
-        )
+        handover_ms = round((migration.handed - migration.still) * 1000)
+        cleanup_ms = round((migration.cleared - migration.handed) * 1000)
         departure = Departure(
             time.time_ns() // 10**6, migration.handover, handover_ms, cleanup_ms, downtime_ms or 0
         )

@@ -58,7 +58,9 @@ class RemoteMigrations:
     """
 
     def __init__(self, store: Database, peers: Peers, source_host: str) -> None:
-        self._store, self._peers, self._source_host = store, peers, source_host
+        self._store = store
+        self._peers = peers
+        self._source_host = source_host
 
     def migrate(self, domain: str, request: MigrationRequest) -> Generator[MigrationProgress]:
         """Migrate a VM or namespace, and yield the progress. Closing the generator aborts the migration."""

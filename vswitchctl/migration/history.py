@@ -146,9 +146,11 @@ class MigrationHistory:
         """
         self._known()
         self._departures.begin(guests)
-        former_numbers, self._handover_numbers = self._handover_numbers, {}
+        former_numbers = self._handover_numbers
+        self._handover_numbers = {}
         for guest in guests:
-            key, move = (guest.topology, guest.node), find_last_handover(guest)
+            key = (guest.topology, guest.node)
+            move = find_last_handover(guest)
             migration = self._ways.get(key)
             number = 0 if move is None else move.number
             self._handover_numbers[key] = number

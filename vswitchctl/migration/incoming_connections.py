@@ -136,7 +136,8 @@ class ConnectionReceiver:
         expected_keys = {(arrival.topology, arrival.node) for arrival in arrivals}
         intent = self.read()
         moves = {move for guest in guests for move in guest.moves}
-        unseen, self._seen = moves - self._seen, moves
+        unseen = moves - self._seen
+        self._seen = moves
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
@@ -186,7 +187,8 @@ class ConnectionReceiver:
             self._release_renewed_zones()
         finally:
             with self._lock:
-                has_results, self._news = self._news, False
+                has_results = self._news
+                self._news = False
             if has_results:
                 self._done()
         if not all_replied:
@@ -214,7 +216,8 @@ class ConnectionReceiver:
                 # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
                 has_zone = self._has_zone(interface)
                 is_ready = guest.ported and has_zone
-                is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
+                is_local = is_ready and guest.at == self.loop.host
+                is_done = guest.state is GuestState.ABSENT
                 if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
                     replied = self._try_transfer(interface, zone, is_local)
                     all_replied &= replied

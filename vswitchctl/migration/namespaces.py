@@ -46,7 +46,8 @@ def migrating_namespaces(
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home = placement(topology).get(node, "")
         base = bases_of(name).get(node, "")
-        state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()
+        state = GuestState.ABSENT
+        arrivals = tuple[Arrival, ...]()
         if find_current_host(node_moves, home, base) == host:
             to = sent.get((name, node), host)
             arrivals = (Arrival(to, name, node, ported=True, running=True),) if to != host else ()

@@ -157,11 +157,13 @@ def derived_index(section: str) -> Callable[[Callable[[Any, Appended[T]], T]], C
 
         def build(topology: Any) -> T:
             entries = getattr(topology, section)
-            count, earlier = 0, None
+            count = 0
+            earlier = None
             for version in topology.derived_cache.results_of(build).versions.values():
                 name, known = version.inputs
                 if name == topology.name and len(known) > count and _begins_with(entries, known):
-                    count, earlier = len(known), version.results[()][1]
+                    count = len(known)
+                    earlier = version.results[()][1]
             remaining = itertools.islice(
                 entries.items() if isinstance(entries, dict) else entries, count, None
             )

@@ -147,7 +147,8 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}
         for app in before.apps.keys() | self.apps.keys():
-            old_parts, new_parts = before.apps.get(app, {}), self.apps.get(app, {})
+            old_parts = before.apps.get(app, {})
+            new_parts = self.apps.get(app, {})
             if old_parts is new_parts:
                 continue
             for name, flows in old_parts.items():

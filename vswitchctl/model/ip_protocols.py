@@ -1,6 +1,10 @@
 """The IP protocols that topology files and Open vSwitch know by name, with their IANA numbers."""
 
-ICMP, TCP, UDP, ICMPV6, SCTP = 1, 6, 17, 58, 132
+ICMP = 1
+TCP = 6
+UDP = 17
+ICMPV6 = 58
+SCTP = 132
 
 PROTOCOLS_WITH_PORTS = {"tcp": TCP, "udp": UDP, "sctp": SCTP}
 PROTOCOL_NUMBERS = {**PROTOCOLS_WITH_PORTS, "icmp": ICMP, "icmpv6": ICMPV6}

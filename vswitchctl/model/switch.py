@@ -133,7 +133,9 @@ class AddressTerm:
         return 0 if self.family == OF_DNS_NAME else min(self.family, 6)
 
 
-LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, OF_DNS_NAME = 7, 8, 9
+LINK_LOCAL_OF_MAC = 7
+LINK_LOCAL_OF_NETWORK = 8
+OF_DNS_NAME = 9
 
 
 class LocalLink(NamedTuple):

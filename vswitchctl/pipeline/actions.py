@@ -66,24 +66,36 @@ NICIRA = 0x00002320
 """The experimenter ID of the Nicira extensions (NX_VENDOR_ID)."""
 
 OFPP_MAX = 0xFFFFFF00
-OFPP_IN_PORT, OFPP_NORMAL, OFPP_LOCAL = 0xFFFFFFF8, 0xFFFFFFFA, 0xFFFFFFFE
+OFPP_IN_PORT = 0xFFFFFFF8
+OFPP_NORMAL = 0xFFFFFFFA
+OFPP_LOCAL = 0xFFFFFFFE
 """The reserved port numbers of OpenFlow 1.4.1 section 7.2.1."""
 
 VID_PRESENT = 0x1000
 """The bit that shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
-_OUTPUT, _PUSH_VLAN, _POP_VLAN, _SET_QUEUE, _DEC_TTL, _SET_FIELD, _EXPERIMENTER = (
-    0,
-    17,
-    18,
-    21,
-    24,
-    25,
-    0xFFFF,
-)
-_MOVE, _LOAD, _RESUBMIT_TABLE, _OUTPUT_REG, _LEARN, _CONJUNCTION, _CT, _LEARN2 = 6, 7, 14, 15, 16, 34, 35, 45
+_OUTPUT = 0
+_PUSH_VLAN = 17
+_POP_VLAN = 18
+_SET_QUEUE = 21
+_DEC_TTL = 24
+_SET_FIELD = 25
+_EXPERIMENTER = 0xFFFF
+_MOVE = 6
+_LOAD = 7
+_RESUBMIT_TABLE = 14
+_OUTPUT_REG = 15
+_LEARN = 16
+_CONJUNCTION = 34
+_CT = 35
+_LEARN2 = 45
 _MULTIPATH = 10
-_OUTPUT_TRUNC, _CONTROLLER, _CLONE, _CT_CLEAR, _NAT, _CHECK_PKT_LARGER = 39, 37, 42, 43, 36, 49
+_OUTPUT_TRUNC = 39
+_CONTROLLER = 37
+_CLONE = 42
+_CT_CLEAR = 43
+_NAT = 36
+_CHECK_PKT_LARGER = 49
 """The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions."""
 
 _DELETE_LEARNED = 2
@@ -98,7 +110,9 @@ _USERDATA = 3
 Open vSwitch calls it NXAC2PT_USERDATA in ofp-actions.c.
 """
 
-_NAT_IPV4, _NAT_IPV6, _NAT_PORT = 1, 4, 16
+_NAT_IPV4 = 1
+_NAT_IPV6 = 4
+_NAT_PORT = 16
 """The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
 
 Open vSwitch calls the flags NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN and NX_NAT_RANGE_PROTO_MIN.
@@ -110,7 +124,8 @@ _NAT_IPV4_LAST = 2
 _NAT_PERSISTENT = 4
 """The flag NX_NAT_F_PERSISTENT, which gives a client the same NAT address for all destinations."""
 
-_CT_COMMIT, _CT_FORCE = 1, 2
+_CT_COMMIT = 1
+_CT_FORCE = 2
 """The flags of the ct action (NX_CT_F_COMMIT and NX_CT_F_FORCE)."""
 
 _NO_RECIRCULATION = 0xFF
@@ -198,7 +213,8 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
 
     The default is the width of the narrower field. Raises InternalError if either field is too narrow.
     """
-    (from_field, from_offset, from_width), (to_field, to_offset, to_width) = _bit_range(src), _bit_range(dst)
+    (from_field, from_offset, from_width) = _bit_range(src)
+    (to_field, to_offset, to_width) = _bit_range(dst)
     width = min(from_width, to_width) if n_bits is None else n_bits
     if width > min(from_width, to_width):
         raise InternalError(
@@ -359,7 +375,8 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
     return Action("check_pkt_larger", _encode_nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
 
 
-_HASH_NW_SRC, _MODULO_N = 4, 0
+_HASH_NW_SRC = 4
+_MODULO_N = 0
 """The input and the algorithm of a multipath action (NX_HASH_FIELDS_NW_SRC and NX_MP_ALG_MODULO_N)."""
 
 
@@ -446,7 +463,9 @@ class Spec:
     sets: str | None = None
 
 
-_FROM_VALUE, _TO_LOAD, _TO_OUTPUT = 1 << 13, 1 << 11, 2 << 11
+_FROM_VALUE = 1 << 13
+_TO_LOAD = 1 << 11
+_TO_OUTPUT = 2 << 11
 """The flags in the header of a learn action's flow_mod_spec. See ovs-actions(7).
 
 - `_FROM_VALUE` means that the source is a constant instead of a packet field.

@@ -37,7 +37,8 @@ def address_share(address: str, shares: int) -> int:
     start = 0xDEADBEEF + 4
     words = [start + int.from_bytes(IPv4Address(address).packed, sys.byteorder) & _WORD, start, start]
     for step, distance in enumerate((14, 11, 25, 16, 4, 14, 24)):
-        source, changed = words[(step + 1) % 3], (step + 2) % 3
+        source = words[(step + 1) % 3]
+        changed = (step + 2) % 3
         rotated = source << distance | source >> 32 - distance
         words[changed] = (words[changed] ^ source) - rotated & _WORD
     return words[2] % shares

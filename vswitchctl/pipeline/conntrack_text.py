@@ -25,14 +25,12 @@ _PAIRS = re.compile(_ATTRIBUTES)
 _PAIR = re.compile(r",(\w+)=(\([^()]*\)|[^,()]*)")
 _STATE = re.compile(r"[A-Z][A-Z0-9_]{0,31}")
 
-_MAX_PORT, _MAX_BYTE, _MAX_ZONE, _MAX_WORD, _MAX_COUNT, _MAX_LABELS = (
-    0xFFFF,
-    0xFF,
-    0xFFFF,
-    2**32 - 1,
-    2**64 - 1,
-    2**128 - 1,
-)
+_MAX_PORT = 0xFFFF
+_MAX_BYTE = 0xFF
+_MAX_ZONE = 0xFFFF
+_MAX_WORD = 2**32 - 1
+_MAX_COUNT = 2**64 - 1
+_MAX_LABELS = 2**128 - 1
 
 _Attributes = tuple[int, int | None, int, int, str, str, Ends | None]
 """The zone, timeout, mark, labels, state, helper and parent of a connection."""
@@ -51,21 +49,20 @@ def parse_connection(line: str) -> Connection:
     usual = _TCP_OR_UDP_LINE.fullmatch(line)
     if usual is not None:
         protocol, source, destination, sport_text, dport_text, *reply, rest = usual.groups()
-        src, dst, sport, dport = (
-            canonical_address(source),
-            canonical_address(destination),
-            int(sport_text),
-            int(dport_text),
-        )
-        reply_src, reply_dst, reply_sport, reply_dport = dst, src, dport, sport
+        src = canonical_address(source)
+        dst = canonical_address(destination)
+        sport = int(sport_text)
+        dport = int(dport_text)
+        reply_src = dst
+        reply_dst = src
+        reply_sport = dport
+        reply_dport = sport
         # With NAT, the reply has other addresses or ports.
         if reply != [destination, source, dport_text, sport_text]:
-            reply_src, reply_dst, reply_sport, reply_dport = (
-                canonical_address(reply[0]),
-                canonical_address(reply[1]),
-                int(reply[2]),
-                int(reply[3]),
-            )
+            reply_src = canonical_address(reply[0])
+            reply_dst = canonical_address(reply[1])
+            reply_sport = int(reply[2])
+            reply_dport = int(reply[3])
         if sport > _MAX_PORT or dport > _MAX_PORT or reply_sport > _MAX_PORT or reply_dport > _MAX_PORT:
             raise ValueError(
                 f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_MAX_PORT}"

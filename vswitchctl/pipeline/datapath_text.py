@@ -158,7 +158,8 @@ def _mask_text(mask: str) -> str:
         address = ip_address(mask)
     except ValueError:
         return mask
-    length, bits = int(address).bit_count(), address.max_prefixlen
+    length = int(address).bit_count()
+    bits = address.max_prefixlen
     return str(length) if int(address) == (1 << bits) - (1 << bits - length) else ""
 
 

@@ -17,7 +17,9 @@ from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.field_text import value_text
 from vswitchctl.pipeline.fields import BY_HEADER, HAS_MASK
 
-_APPLY_ACTIONS, _GOTO_TABLE, _METER = 4, 1, 6
+_APPLY_ACTIONS = 4
+_GOTO_TABLE = 1
+_METER = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,8 @@ def _decode_match(data: bytes) -> Iterator[str]:
 def _decode_instructions(data: bytes) -> str:
     texts: list[str] = []
     while data:
-        kind, length = int.from_bytes(data[:2], "big"), int.from_bytes(data[2:4], "big")
+        kind = int.from_bytes(data[:2], "big")
+        length = int.from_bytes(data[2:4], "big")
         body = data[8:length] if kind == _APPLY_ACTIONS else data[4:length]
         try:
             texts.append(_decode_instruction(kind, length, body, data))

@@ -114,10 +114,12 @@ def _nat(action: bytes) -> str:
     The action contains an optional range of IPv4 or IPv6 addresses, followed by an optional range of ports.
     """
     flags, present = unpack_from(">HH", action, 12)
-    offset, bounds = 16, list[int | str]()
+    offset = 16
+    bounds = list[int | str]()
     for bit, length in ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2)):
         if present & bit:
-            value, offset = action[offset : offset + length], offset + length
+            value = action[offset : offset + length]
+            offset = offset + length
             bounds.append(int.from_bytes(value) if length == 2 else str(ip_address(value)))
     if not flags & 3:
         return "nat"
@@ -205,17 +207,22 @@ def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
     Raises StructError if an entry is truncated, and KeyError if its field is unknown.
     """
     while offset + 2 <= len(action) and (header := unpack_from(">H", action, offset)[0]):
-        width, kind, immediate = header & 0x7FF, header >> 11 & 3, header >> 13 & 1
+        width = header & 0x7FF
+        kind = header >> 11 & 3
+        immediate = header >> 13 & 1
         offset += 2
         if immediate:
             length = -(-width // 16) * 2
-            src, offset = hex(int.from_bytes(action[offset : offset + length], "big")), offset + length
+            src = hex(int.from_bytes(action[offset : offset + length], "big"))
+            offset = offset + length
         else:
-            src, offset = _read_subfield(action, offset, width), offset + 6
+            src = _read_subfield(action, offset, width)
+            offset = offset + 6
         if kind == 2:
             yield f"output:{src}"
             continue
-        dst, offset = _read_subfield(action, offset, width), offset + 6
+        dst = _read_subfield(action, offset, width)
+        offset = offset + 6
         yield f"load:{src}->{dst}" if kind == 1 else f"{dst}={src}"
 
 

@@ -33,7 +33,9 @@ Match = Mapping[Field | Bits, MatchValue]
 Several bit ranges of one register are encoded as a single masked match.
 """
 
-_GOTO_TABLE, _APPLY_ACTIONS, _METER = 1, 4, 6
+_GOTO_TABLE = 1
+_APPLY_ACTIONS = 4
+_METER = 6
 """The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
 _MAX_INSTRUCTION_BYTES = 0xFFFF
@@ -205,7 +207,8 @@ class _TemplateBase:
 
     def _in_order(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         if values.keys() != set(self.vars):
-            given, expected = ", ".join(sorted(values)), ", ".join(self.vars)
+            given = ", ".join(sorted(values))
+            expected = ", ".join(self.vars)
             raise InternalError(
                 f"a flow template for {self._tables} needs the variables ({expected}), but received the "
                 f"variables ({given})"

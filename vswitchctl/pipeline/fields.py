@@ -103,7 +103,9 @@ __all__ = [
 OXM = 0x8000
 """The OXM class of the standard OpenFlow fields (OFPXMC_OPENFLOW_BASIC)."""
 
-OF, NXM, ERIC = 0x0000, 0x0001, 0x1000
+OF = 0x0000
+NXM = 0x0001
+ERIC = 0x1000
 """The OXM classes of extension fields. See ovs-fields(7).
 
 NXM_OF and NXM_NX contain the Nicira extensions, and ERICOXM_OF contains fields for neighbour discovery.
@@ -121,24 +123,36 @@ A 4-byte experimenter ID precedes the value, and counts towards the length of th
 ONF = b"ONF\0"
 """The experimenter ID for fields that became standard in OpenFlow 1.5 (ONFOXM_ET in ovs-fields(7))."""
 
-ETH_TYPE_IPV4, ETH_TYPE_ARP, ETH_TYPE_IPV6 = 0x0800, 0x0806, 0x86DD
+ETH_TYPE_IPV4 = 0x0800
+ETH_TYPE_ARP = 0x0806
+ETH_TYPE_IPV6 = 0x86DD
 ETH_TYPE_CFM = 0x8902
 ETH_TYPES_VLAN = 0x8100, 0x88A8
 """The Ethertypes, from the IANA registry of IEEE 802 numbers."""
 
-PROTO_ICMP, PROTO_TCP, PROTO_UDP, PROTO_ICMPV6, PROTO_SCTP = ICMP, TCP, UDP, ICMPV6, SCTP
+PROTO_ICMP = ICMP
+PROTO_TCP = TCP
+PROTO_UDP = UDP
+PROTO_ICMPV6 = ICMPV6
+PROTO_SCTP = SCTP
 """IP protocol numbers (IANA registry)."""
 
-ICMPV6_NS, ICMPV6_NA = 135, 136
+ICMPV6_NS = 135
+ICMPV6_NA = 136
 """The ICMPv6 types of Neighbour Solicitation and Neighbour Advertisement (RFC 4861)."""
 
-ICMPV6_RS, ICMPV6_RA, ICMPV6_REDIRECT = 133, 134, 137
+ICMPV6_RS = 133
+ICMPV6_RA = 134
+ICMPV6_REDIRECT = 137
 """The ICMPv6 types of Router Solicitation, Router Advertisement and Redirect (RFC 4861)."""
 
-ICMPV6_MLD_REPORT, ICMPV6_MLD_DONE, ICMPV6_MLD2_REPORT = 131, 132, 143
+ICMPV6_MLD_REPORT = 131
+ICMPV6_MLD_DONE = 132
+ICMPV6_MLD2_REPORT = 143
 """The ICMPv6 types of MLD Report and MLD Done (RFC 2710), and of MLDv2 Report (RFC 3810)."""
 
-ARP_REQUEST, ARP_REPLY = 1, 2
+ARP_REQUEST = 1
+ARP_REPLY = 2
 """The ARP opcodes (RFC 826)."""
 
 

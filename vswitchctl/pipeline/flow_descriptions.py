@@ -91,7 +91,8 @@ def _field_words(name: str, value: str, names: Names) -> str:
 
 def _register_words(name: str, text: str, names: Names) -> str:
     value, _, mask = text.partition("/")
-    number, mask_bits = _parse_number(value), _parse_number(mask) if mask else -1
+    number = _parse_number(value)
+    mask_bits = _parse_number(mask) if mask else -1
     parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & mask_bits]
     if (name, mask_bits) == (DNS_NAME.field.name, DNS_NAME.mask):
         parts = [DNS_NAME]
@@ -129,7 +130,8 @@ def _state_words(text: str) -> str:
         flags = sum(1 << bit for bit, name in enumerate(_FLAGS) if f"+{name}" in text)
         mask_bits = flags | sum(1 << bit for bit, name in enumerate(_FLAGS) if f"-{name}" in text)
     else:
-        flags, mask_bits = _parse_number(value), _parse_number(mask)
+        flags = _parse_number(value)
+        mask_bits = _parse_number(mask)
     words = [
         word if flags >> bit & 1 else f"not {word}"
         for bit, word in enumerate(_STATES)
@@ -146,7 +148,9 @@ def action_words(text: str, names: Names) -> str:
 
 def split_actions(text: str) -> list[str]:
     """Split actions at the commas outside of parentheses."""
-    parts, depth, start = [], 0, 0
+    parts = []
+    depth = 0
+    start = 0
     for index, letter in enumerate(text):
         depth += (letter == "(") - (letter == ")")
         if letter == "," and depth == 0:
@@ -238,7 +242,8 @@ _MARKS = (
 def _mark_words(value: str) -> str:
     """Describe a ct_mark match in words, such as 'connection ended'."""
     value_text, _, mask = value.partition("/")
-    bits, mask_bits = _parse_number(value_text), _parse_number(mask or "0xffffffff")
+    bits = _parse_number(value_text)
+    mask_bits = _parse_number(mask or "0xffffffff")
     return "connection " + ", ".join(yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit)
 
 

@@ -17,17 +17,20 @@ from vswitchctl.model.flow import FlowKey, FlowValue
 HEAD = 14
 """The size in bytes of the cookie, timeouts and flags that precede an encoded flow's instructions."""
 
-APPLY_ACTIONS, METER = b"\x00\x04", b"\x00\x06"
+APPLY_ACTIONS = b"\x00\x04"
+METER = b"\x00\x06"
 """The encoded OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
-OUTPUT, SET_FIELD = b"\x00\x00", b"\x00\x19"
+OUTPUT = b"\x00\x00"
+SET_FIELD = b"\x00\x19"
 """The type codes of the output and set_field actions (ofp_action_type).
 
 Datapath support for these actions does not depend on the value that is set or on the output port, except for
 reserved ports.
 """
 
-LOAD, CONJUNCTION = b"\x00\x00\x23\x20\x00\x07", b"\x00\x00\x23\x20\x00\x22"
+LOAD = b"\x00\x00\x23\x20\x00\x07"
+CONJUNCTION = b"\x00\x00\x23\x20\x00\x22"
 """The type codes of the Nicira actions `load` and `conjunction`.
 
 Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
@@ -66,7 +69,9 @@ def _match_signature(key: FlowKey) -> bytes:
     The signature consists of the fields' OXM headers (OpenFlow 1.4.1 section 7.2.3.2). Values are left out,
     except for the value of ct_state.
     """
-    fields, start, end = b"", 3, len(key)
+    fields = b""
+    start = 3
+    end = len(key)
     while start + 4 <= end:
         header = key[start : start + 4]
         field_end = start + 4 + header[3]
@@ -130,7 +135,8 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     Flows with the same fingerprint need the same datapath features. Comparing fingerprints is faster than
     parsing each flow.
     """
-    formats, start = ["1s2x"], 3
+    formats = ["1s2x"]
+    start = 3
     while start + 4 <= len(key):
         size = min(4 + key[start + 3], len(key) - start)
         formats.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")

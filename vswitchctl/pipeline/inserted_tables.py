@@ -19,13 +19,17 @@ from vswitchctl.pipeline.flow_kinds import HEAD
 from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import NEXT, Table
 
-_GOTO_TABLE, _APPLY_ACTIONS, _EXPERIMENTER = 1, 4, 0xFFFF
+_GOTO_TABLE = 1
+_APPLY_ACTIONS = 4
+_EXPERIMENTER = 0xFFFF
 """The OpenFlow type codes of Goto-Table, Apply-Actions and experimenter actions.
 
 See OpenFlow 1.4.1 sections 7.2.4 and 7.2.5.
 """
 
-_RESUBMIT, _CT, _CLONE = (NICIRA, 14), (NICIRA, 35), (NICIRA, 42)
+_RESUBMIT = (NICIRA, 14)
+_CT = (NICIRA, 35)
+_CLONE = (NICIRA, 42)
 _TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
 """The byte offset of the table number in a resubmit or ct action (lib/ofp-actions.c of Open vSwitch)."""
 
@@ -47,7 +51,8 @@ class TableLinker:
         """Return the bridge's flows, rewritten so that packets visit the tables that plugins add."""
         tables = [table for table, app in self._app_names.items() if _has_flows(flows.apps[app], table)]
         if self._inputs != (tables, bridge):
-            self._inputs, self._previous = (tables, bridge), {}
+            self._inputs = (tables, bridge)
+            self._previous = {}
         if not tables:
             return flows
         return PartedTable(

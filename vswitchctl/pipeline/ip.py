@@ -29,7 +29,8 @@ __all__ = [
 ]
 
 ETHERNET = 14
-IPV4, IPV6 = 0x0800, 0x86DD
+IPV4 = 0x0800
+IPV6 = 0x86DD
 ARP = 0x0806
 
 NAMES = PROTOCOL_NAMES
@@ -42,7 +43,8 @@ _EXTENSIONS = frozenset({0, 43, 60})
 
 Their length field counts units of 8 bytes, and excludes the first unit (RFC 8200 section 4).
 """
-_FRAGMENT, _MAX_EXTENSIONS = 44, 8
+_FRAGMENT = 44
+_MAX_EXTENSIONS = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +115,9 @@ def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
     `first` is true for an unfragmented packet and for a first fragment. Return None if the extension headers
     are truncated or too numerous.
     """
-    protocol, offset, first = whole[6], 40, True
+    protocol = whole[6]
+    offset = 40
+    first = True
     for _ in range(_MAX_EXTENSIONS):
         if protocol not in _EXTENSIONS and protocol != _FRAGMENT:
             return protocol, offset, first
@@ -121,11 +125,13 @@ def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
             return None
         if protocol == _FRAGMENT:
             first = not unpack_from(">H", whole, offset + 2)[0] & 0xFFF8
-            protocol, offset = whole[offset], offset + 8
+            protocol = whole[offset]
+            offset = offset + 8
             if not first:
                 return protocol, offset, False
         else:
-            protocol, offset = whole[offset], offset + 8 + 8 * whole[offset + 1]
+            protocol = whole[offset]
+            offset = offset + 8 + 8 * whole[offset + 1]
     return None
 
 
@@ -134,14 +140,16 @@ def frame_words(frame: bytes) -> str:
     packet = read_ip(frame)
     if packet is None:
         return _describe_other_frame(frame)
-    src, dst = str(ip_address(packet.src)), str(ip_address(packet.dst))
+    src = str(ip_address(packet.src))
+    dst = str(ip_address(packet.dst))
     name = NAMES.get(packet.protocol, f"protocol {packet.protocol}")
     if not packet.first:
         return f"{name} {src} > {dst} (non-first fragment)"
     if packet.protocol in _PROTOCOLS_WITH_PORTS and len(packet.payload) >= 4:
         ports = unpack_from(">HH", packet.payload)
         if packet.version == 6:
-            src, dst = f"[{src}]", f"[{dst}]"
+            src = f"[{src}]"
+            dst = f"[{dst}]"
         return f"{name} {src}:{ports[0]} > {dst}:{ports[1]}"
     if packet.protocol in (ICMP, ICMPV6) and len(packet.payload) >= 2:
         return f"{name} type {packet.payload[0]} code {packet.payload[1]} {src} > {dst}"

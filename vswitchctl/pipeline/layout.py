@@ -88,10 +88,13 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
         if isinstance(part, bytes):
             literal += part
             continue
-        size, base, terms = part.size, part.base, part.terms
+        size = part.size
+        base = part.base
+        terms = part.terms
         if size == 6:
             literal, head = literal[:-2], literal[-2:]
-            size, base = 8, base | int.from_bytes(head, "big") << 48
+            size = 8
+            base = base | int.from_bytes(head, "big") << 48
         if literal:
             yield literal
         literal = b""

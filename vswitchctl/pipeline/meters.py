@@ -9,7 +9,9 @@ from vswitchctl.model.meter import MeterValue
 
 __all__ = ["BURST", "KBPS", "PKTPS", "bits", "meter_parts", "meter_text", "packets"]
 
-KBPS, PKTPS, BURST = 1, 2, 4
+KBPS = 1
+PKTPS = 2
+BURST = 4
 """The meter flags for kilobits per second, packets per second and a burst size (ofp_meter_flags).
 
 The flag OFPMF_STATS is not needed, because Open vSwitch always counts the packets of a meter.

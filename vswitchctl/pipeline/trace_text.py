@@ -222,11 +222,13 @@ class _TraceParser:
         oversized packet comes first, and ends when the indentation decreases.
         """
         if length_check := _LENGTH_CHECK.match(text):
-            self.measures, self.long = (indent, int(length_check[1])), False
+            self.measures = (indent, int(length_check[1]))
+            self.long = False
         elif self.measures is not None and text:
             column, max_length = self.measures
             if indent < column:
-                self.measures, self.long = None, False
+                self.measures = None
+                self.long = False
             elif not self.long and (rule := _RULE.match(line)):
                 self.long = True
                 if len(self.levels) == 1:
@@ -244,7 +246,8 @@ class _TraceParser:
 
     def _rule(self, match: re.Match[str]) -> None:
         level = self.levels[-1]
-        level.step, level.fresh = len(self.steps), True
+        level.step = len(self.steps)
+        level.fresh = True
         missed = match[3] is not None
         self.steps.append(
             TraceStep(
@@ -263,7 +266,8 @@ class _TraceParser:
         # Lines that start with "->" have one extra space of indentation, so subtract it.
         indent -= text.startswith("->")
         if level.fresh:
-            level.bodies[indent], level.fresh = level.step, False
+            level.bodies[indent] = level.step
+            level.fresh = False
         step = level.bodies.get(indent, level.step)
         if fork := _FORK.search(text):
             self.forks.append((level.bridge, int(fork[1]), step))

@@ -40,7 +40,8 @@ def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
     This covers the certificates of the CA, the host, the database cluster and the API server. A missing
     certificate is reported only if the settings require it. Raises OSError.
     """
-    pki, is_managed = Directory(settings.pki_dir), settings.has_joined_cluster
+    pki = Directory(settings.pki_dir)
+    is_managed = settings.has_joined_cluster
     for fact in _inspect_directory(pki, settings.host, needed=bool(settings.peer_listen)):
         yield replace(fact, is_managed=is_managed)
     for fact in _inspect_directory(pki.members, settings.host):
@@ -266,7 +267,8 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
     remedy = "issue the certificate on the host where the CA was created, or create a CA: vswitchctl pki init"
     # If this host has only the CA certificate, tell the user to go to the host that has the CA key.
     if directory.ca.exists():
-        host, flags = names[0], address_options(names[0], names)
+        host = names[0]
+        flags = address_options(names[0], names)
         remedy = (
             f"on the host that has the CA key, run 'VSWITCHCTL_PKI_DIR={directory.path} vswitchctl pki "
             f"issue {host}{flags}'. Then copy the archive {host}.tar to host {host}, and unpack it into the "

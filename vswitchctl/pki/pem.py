@@ -62,7 +62,8 @@ def issue(ca: str, ca_key: str, host_key: str, host: str, names: Iterable[str]) 
 
 def create_identity(key: str, host: str) -> str:
     """Create the self-signed certificate by which the members recognize a host without any CA."""
-    private_key, name = _load_key(key), _identity_name(host)
+    private_key = _load_key(key)
+    name = _identity_name(host)
     builder = (
         x509.CertificateBuilder()
         .issuer_name(name)
@@ -81,7 +82,8 @@ def backdate(ca: str, key: str) -> str:
 
     The result verifies the same certificates as the original, because it has the same name and key.
     """
-    original, private_key = load(ca), _load_key(key)
+    original = load(ca)
+    private_key = _load_key(key)
     builder = (
         x509.CertificateBuilder()
         .issuer_name(original.issuer)

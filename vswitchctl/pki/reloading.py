@@ -38,7 +38,8 @@ class FileBackedCache(Generic[T]):
 
         Raises UserError if loading fails and no earlier value is cached.
         """
-        stamps, cached = [_stamp(file) for file in self._files], self._known
+        stamps = [_stamp(file) for file in self._files]
+        cached = self._known
         if cached is not None and cached[0] == stamps:
             return cached[1]
         try:

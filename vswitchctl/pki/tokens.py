@@ -94,7 +94,8 @@ class TokenService:
 
         Raises Conflict if the name is already in use. Also raises Unreachable or ApplyError.
         """
-        token_id, secret = secrets.token_hex(ID_BYTES), secrets.token_urlsafe(SECRET_BYTES)
+        token_id = secrets.token_hex(ID_BYTES)
+        secret = secrets.token_urlsafe(SECRET_BYTES)
         now = int(self._clock())
         token = StoredToken(
             token_id,

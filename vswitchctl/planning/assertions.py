@@ -35,10 +35,8 @@ def assertion_issues(
     outcomes = decide_assertions(topology) if is_valid else invalid
     if failed := {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}:
         former = decide_stored_assertions(stored.topology)
-        tolerated, is_restored = (
-            {(one.text, outcome.status) for one, outcome in former.items()},
-            is_rollback(),
-        )
+        tolerated = {(one.text, outcome.status) for one, outcome in former.items()}
+        is_restored = is_rollback()
         for placed, outcome in failed.items():
             issue = assertion_issue(placed, outcome, sources)
             is_tolerated = is_restored or (placed.text, outcome.status) in tolerated

@@ -36,7 +36,8 @@ def _count_bridge_flows(view: PlanView, desired: DesiredState) -> Iterator[FlowB
     """Yield the number of managed flows on each bridge, before and after the plan is applied."""
     counts = {count.bridge: count for count in view.flows}
     for bridge in sorted(desired.flows.keys() | counts.keys()):
-        after, count = len(desired.flows.get(bridge, {})), counts.get(bridge)
+        after = len(desired.flows.get(bridge, {}))
+        count = counts.get(bridge)
         current = after if count is None else after - count.add + count.remove
         yield FlowBudget(bridge=bridge, before=current, after=after)
 

@@ -62,7 +62,8 @@ class ClusterOperations:
 
         `is_silent` tells whether a remote host fails to reply.
         """
-        name, here = stored.topology.name, stored.concerns(self._host)
+        name = stored.topology.name
+        here = stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
         reports = self._database.reports(name).items()
         # Ignore hosts that an earlier change removed from the topology, because they may never respond.
@@ -90,7 +91,8 @@ class ClusterOperations:
 
     def get(self, operation_id: str) -> OperationView:
         """Return the current state of an operation on all hosts. Raises NotFound and Unreachable."""
-        view, spread = self._operations.get(operation_id), self._spread.get(operation_id)
+        view = self._operations.get(operation_id)
+        spread = self._spread.get(operation_id)
         return view if spread is None else self._combine(view, spread, self._database.reports(view.topology))
 
     def _combine(self, own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
@@ -122,7 +124,8 @@ class ClusterOperations:
         while True:
             local_view = self._operations.get(operation_id)
             reports = self._database.reports(local_view.topology)
-            view, remaining = self._combine(local_view, spread, reports), deadline - time.monotonic()
+            view = self._combine(local_view, spread, reports)
+            remaining = deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:

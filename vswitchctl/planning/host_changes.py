@@ -35,7 +35,8 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
                 "during the move"
             )
             continue
-        port, addressed = change.desired.port, netlink.addressed.get(device)
+        port = change.desired.port
+        addressed = netlink.addressed.get(device)
         addresses = sorted(addressed.addresses) if addressed is not None else []
         move = (
             f"{change.owner.entity}: this change will move the host's IP addresses and routes from device "

@@ -244,7 +244,8 @@ class Planner:
 
         Raises Conflict if this host cannot implement the topology.
         """
-        stored, preview = intent.get(declared.name), self._loop.preview
+        stored = intent.get(declared.name)
+        preview = self._loop.preview
         with self._loop.paused():
             host = self._read_host()
             refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)

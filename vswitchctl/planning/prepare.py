@@ -56,7 +56,8 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
             limit_errors(merged.topology, merged.sources, partial(_versions, request, stored), LAYOUT_LIMITS)
         )
     merged = merged._replace(topology=_assign_addresses(merged, basis))
-    topology, home = merged.topology, _choose_home(request, basis)
+    topology = merged.topology
+    home = _choose_home(request, basis)
     change = topology_change_set(stored.topology, topology)
     if merged.node and change == ChangeSet():
         # An unchanged node stays at its line of the topology file.
@@ -115,7 +116,8 @@ def _confirmation_warning(basis: Basis) -> Iterator[Issue]:
 
 def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
     """Assign the addresses for `ip: auto`, and share all unchanged objects with the stored topology."""
-    topology, before = merged.topology, basis.stored.topology
+    topology = merged.topology
+    before = basis.stored.topology
     if not shares_layout(topology, before):
         try:
             topology = _with_free_addresses(topology, basis)
@@ -141,7 +143,8 @@ def _with_free_addresses(topology: Topology, basis: Basis) -> Topology:
 
 def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored: Stored) -> tuple[Issue, ...]:
     """Raise InvalidTopology if the change adds an error, and return the stored errors that remain."""
-    topology, before = merged.topology, stored.topology
+    topology = merged.topology
+    before = stored.topology
     place = partial(place_in, merged.sources, topology)
     versions = partial(_versions, request, stored)
     new, remaining = edit_errors(topology, before if stored.generation else None, change.only_removes)
@@ -163,7 +166,8 @@ def _check_assertions(
     request: ChangeRequest, merged: Merged, stored: Stored, *, is_valid: bool
 ) -> tuple[Finding, ...]:
     """Raise InvalidTopology if the change breaks an assertion, and return the warnings about assertions."""
-    topology, sources = merged.topology, merged.sources
+    topology = merged.topology
+    sources = merged.sources
     found = assertion_issues(topology, sources, stored, request.is_rollback, is_valid=is_valid)
     findings = tuple(finding_at(issue, place_in(sources, topology, issue.path)) for issue in found)
     _refuse(finding for finding in findings if finding.severity == "error")

@@ -151,7 +151,8 @@ class Operations(Watcher):
                     "check the ID, and note that the daemon forgets all operations when it restarts",
                 )
             snapshot = self._loop.snapshot()
-            last, step = snapshot.last_pass, snapshot.step
+            last = snapshot.last_pass
+            step = snapshot.step
             if operation.view.state not in FINISHED and last.number <= self._last_pass_number:
                 operation = replace(operation, view=_updated_view(operation, last, step))
                 self._operations[operation_id] = operation
@@ -164,7 +165,8 @@ class Operations(Watcher):
             return
         self._settle(view.id)
         subject = f"the {view.kind} operation on topology {view.topology}"
-        seconds, changes = round(view.seconds, 3), view.total
+        seconds = round(view.seconds, 3)
+        changes = view.total
         if view.state is OperationState.DONE:
             change_count = counted(changes, "change")
             message = f"{subject} is done: {change_count}"
@@ -252,7 +254,8 @@ def _updated_view(operation: _Operation, last: Pass, step: PassStep) -> Operatio
     evaluate = _destroy_state if view.kind == "destroy" else _apply_state
     state, errors = evaluate(view, outcome, last.number > operation.stored)
     if last.stale:
-        state, errors = OperationState.FAILED, (last.stale,)
+        state = OperationState.FAILED
+        errors = (last.stale,)
     total = max(view.total, last.changes)
     done = total if state in FINISHED else view.done
     return view.model_copy(

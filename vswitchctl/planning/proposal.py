@@ -81,7 +81,8 @@ def encode_proposal(
     proposal: Proposal, warnings: tuple[str, ...], *, with_sources: bool
 ) -> ProposedChange | None:
     """Return the difference between the proposed and the stored topology, or None if the topology is new."""
-    old, new = proposal.stored, proposal.declared
+    old = proposal.stored
+    new = proposal.declared
     if old is None:
         return None
     return ProposedChange(

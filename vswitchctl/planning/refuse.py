@@ -225,7 +225,8 @@ def _find_wrong_checksums(topology: Topology, facts: Facts) -> Iterator[tuple[st
     for link in topology.links if may_be_wrong else ():
         for end, peer in link.ways:
             name, mac = split_end(end)
-            vm, bridge = topology.nodes[name], topology.nodes.get(peer)
+            vm = topology.nodes[name]
+            bridge = topology.nodes.get(peer)
             if not isinstance(vm, Vm) or not isinstance(bridge, Bridge):
                 continue
             vif = facts.vms.vif(VifKey(vm.domain, mac))

@@ -102,7 +102,8 @@ class PolicyRequest(_EntityRequest):
     create: bool = False
 
     def merge(self, basis: Basis) -> Merged:
-        stored, change = self._existing(basis), self.change
+        stored = self._existing(basis)
+        change = self.change
         exists = change.name in getattr(stored.topology, change.section)
         if self.create and exists:
             raise Outdated(
@@ -124,7 +125,8 @@ class NodeRequest(_EntityRequest):
     create: bool = False
 
     def merge(self, basis: Basis) -> Merged:
-        stored, name = self._existing(basis), self.node
+        stored = self._existing(basis)
+        name = self.node
         topology = stored.topology
         if self.create and name in topology.nodes:
             raise Outdated(

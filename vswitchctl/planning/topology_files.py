@@ -140,7 +140,8 @@ def _regenerate(
     topology: Topology, sources: Mapping[str, str], generation: int, reason: str
 ) -> TopologyFileView:
     # The text gets its own name, so that applying it cites no wrong lines of the user's file.
-    file, text = f"{topology.name}.generated.yaml", dump_yaml(topology)
+    file = f"{topology.name}.generated.yaml"
+    text = dump_yaml(topology)
     return TopologyFileView(
         topology=topology.name,
         generation=generation,
@@ -156,7 +157,8 @@ def _cited_lines(cited_sources: Mapping[str, str], text_sources: Mapping[str, st
     """Map each 'file:line' of the stored topology to the line of a text that declares the same object."""
     lines: dict[str, int] = {}
     for entity, source in text_sources.items():
-        cited, line = cited_sources.get(entity), source.rpartition(":")[2]
+        cited = cited_sources.get(entity)
+        line = source.rpartition(":")[2]
         if cited and line.isdecimal():
             lines[cited] = min(int(line), lines.get(cited, int(line)))
     return lines

@@ -29,10 +29,12 @@ def undone_generations(
     if not later or (applied := as_applied(topology, stored.declared)) == stored.declared:
         return ()
     forms: Mapping[int, Form] = store.forms(name, later[-1][0])
-    current, wanted = forms.get(stored.generation), form_of(applied, {})["topology"]
+    current = forms.get(stored.generation)
+    wanted = form_of(applied, {})["topology"]
     undone = []
     for previous, entry in later:
-        before, after = forms.get(previous), forms.get(entry.number)
+        before = forms.get(previous)
+        after = forms.get(entry.number)
         if not (before and after and current) or (not is_yaml and _is_document(entry, before, after)):
             break
         if _undoes(before, after, current, wanted, 0):
@@ -95,7 +97,8 @@ def _values_of(key: str, mappings: Sequence[Form | None]) -> tuple[Any, Any, Any
 
 
 def _undoes_items(before: list[str], after: list[str], current: list[str], wanted: list[str]) -> bool:
-    added, removed = set(after).difference(before), set(before).difference(after)
+    added = set(after).difference(before)
+    removed = set(before).difference(after)
     if added.intersection(current).difference(wanted) or removed.intersection(wanted).difference(current):
         return True
     common = set(before).intersection(after, current, wanted)

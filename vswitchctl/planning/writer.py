@@ -98,7 +98,8 @@ class TopologyWriter:
 
         Raises NotFound or Outdated if the change has already been confirmed or replaced.
         """
-        name, expected = waiting.topology, waiting.generation
+        name = waiting.topology
+        expected = waiting.generation
         if not waiting.back:
             return self.destroy(name, expected_generation=expected, unconfirmed=True)
         request = DocumentRequest(self._inventory.past(name, waiting.back), is_checked=False)

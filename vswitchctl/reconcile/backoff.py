@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
-MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.5, 30.0
+MIN_RETRY_INTERVAL = 0.5
+MAX_RETRY_INTERVAL = 30.0
 """The retry delay, in seconds, starts at the minimum and doubles until it reaches the maximum."""
 
 MAX_DOUBLINGS = 32

@@ -62,7 +62,8 @@ class BootGuard(Watcher):
         self._records = records
         self._read_uses = read_uses
         self._clock = clock
-        shared, released = records.shared.read(), records.take_released()
+        shared = records.shared.read()
+        released = records.take_released()
         # Skip NICs that are still in a bridge, to avoid a deadlock with the host's network setup.
         # The host's network setup may be waiting for the daemon to create a bridge port.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
@@ -77,9 +78,11 @@ class BootGuard(Watcher):
         """
         uses = dict(self._read_uses(names))
         for nic in self._awaited.intersection(names):
-            use, now = uses.get(nic, DeviceUse()), self._clock()
+            use = uses.get(nic, DeviceUse())
+            now = self._clock()
             expected = set(self._records.used.read().get(nic, "").splitlines())
-            present, deadline = configuration_of(use), self._deadlines.get(nic)
+            present = configuration_of(use)
+            deadline = self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
             # Wait until the host has configured the NIC, so that the daemon does not take it by mistake.
@@ -97,7 +100,8 @@ class BootGuard(Watcher):
         # Save nothing if the uplinks are unknown, for example because a topology failed to compile.
         if after.stale or desired.faults or after.netlink is None or after.ovs is None:
             return
-        left_to_host, devices = unattached_devices(desired.uplinks, after.ovs), after.netlink.addressed
+        left_to_host = unattached_devices(desired.uplinks, after.ovs)
+        devices = after.netlink.addressed
         self._awaited &= left_to_host
         host_devices = {nic: nic for nic in left_to_host - self._awaited}
         host_devices |= {nic: host_port(nic) for nic in desired.netlink.host_ports}
@@ -111,7 +115,8 @@ class BootGuard(Watcher):
                 self._recorded_state = state
 
     def _record_shared(self, desired: DesiredState, devices: Mapping[str, Device]) -> None:
-        ports, records = desired.netlink.host_ports, self._records.shared
+        ports = desired.netlink.host_ports
+        records = self._records.shared
         texts = {nic: text for nic, text in records.read().items() if nic in self._awaited or nic in ports}
         for nic in ports.keys() & devices.keys():
             texts[nic] = f"{ports[nic].owner.text} {devices[nic].mtu} {devices[nic].mac}\n"

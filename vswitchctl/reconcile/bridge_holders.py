@@ -145,7 +145,8 @@ class BridgeNumbers:
         wanted = self._find(graphs, desired.ovs, ofports, self._same_meters(desired.meter_owners))
         if wanted is self._finished:
             return
-        holders, is_finished = dict[str, BridgeHolders](), True
+        holders = dict[str, BridgeHolders]()
+        is_finished = True
         for bridge, declared in wanted.items():
             holders[bridge] = former = self.holders.get(bridge, {})
             if declared == former:

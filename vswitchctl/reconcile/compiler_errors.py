@@ -82,7 +82,8 @@ class ContainedCompiler:
             for name, fault in self._faults.items()
             if intent.get(name) is fault.stored and time.monotonic() < fault.retry_at
         }
-        with_underlay, may_retry = True, True
+        with_underlay = True
+        may_retry = True
         while True:
             # Omit the failed topologies, so that the compiler discards any corrupt cached data for them.
             healthy = {name: stored for name, stored in intent.items() if name not in faults}
@@ -134,7 +135,8 @@ class ContainedCompiler:
 
     def _record(self, stored: Stored, error: Exception, began: float) -> _Fault:
         """Record a failed compilation, and log the error unless the last attempt had the same error."""
-        name, now = stored.topology.name, time.monotonic()
+        name = stored.topology.name
+        now = time.monotonic()
         message = str(error) if isinstance(error, VswitchctlError) else f"{type(error).__name__}: {error}"
         fault = _Fault(stored, f"cannot be compiled: {message}", now + RETRY_FACTOR * (now - began))
         if name not in self._faults or self._faults[name].reason != fault.reason:

@@ -135,7 +135,9 @@ class DevicePass:
         To save time, the daemon sets up kernel devices while Open vSwitch is still creating bridges and
         ports.
         """
-        plan, ovs, netlink = self._initial_plan, self._state.ovs, self._state.netlink
+        plan = self._initial_plan
+        ovs = self._state.ovs
+        netlink = self._state.netlink
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
         self._apply(
             "bridges", ovs.apply, [*removals_before_datapath_change(plan.ovs_down, bridges), *bridges]
@@ -266,7 +268,8 @@ class DevicePass:
 
     def remove(self) -> None:
         """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
-        faults, ovs = self.desired.faults, self._state.ovs
+        faults = self.desired.faults
+        ovs = self._state.ovs
         # If a topology has failed to compile, plan the removals again so that it keeps its devices.
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
@@ -304,7 +307,8 @@ class DevicePass:
         Open vSwitch accepts a route only if the bridge has an address. Routes are therefore added after the
         addresses and deleted before the addresses.
         """
-        netlink, routes = self._state.netlink, self._state.tunnel_routes
+        netlink = self._state.netlink
+        routes = self._state.tunnel_routes
         if routes is None:
             return netlink.apply(changes, progress)
         if changes[0].action is Action.REMOVE:
@@ -342,7 +346,8 @@ class DevicePass:
         pending = {**self.desired.pending, **self._flows.pending}
         for item in awaited:
             pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"
-        errors, ports = self.ovs.errors, self.ovs.owned.ports
+        errors = self.ovs.errors
+        ports = self.ovs.owned.ports
         pending |= {ports[key].owner: text for key, text in errors.items() if key in ports}
         failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
         # If a failed change was not retried in this pass, keep its previous error message.

@@ -94,7 +94,8 @@ def _find_device_drift(
     was: DesiredState, now: DesiredState, changes: Iterable[Change]
 ) -> Iterator[_Difference]:
     for change in changes:
-        before, after = _declared(was, change.kind), _declared(now, change.kind)
+        before = _declared(was, change.kind)
+        after = _declared(now, change.kind)
         if before.get(change.key) == after.get(change.key):
             # If a port is removed and added again, only the last change is reported.
             resource = f"{change.kind} {change.name}"
@@ -102,7 +103,8 @@ def _find_device_drift(
 
 
 def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
-    netlink, ovs = desired.netlink, desired.ovs
+    netlink = desired.netlink
+    ovs = desired.ovs
     by_kind: dict[Kind, Mapping[Any, object]] = {
         Kind.NAMESPACE: netlink.namespaces,
         Kind.LINUX_BRIDGE: netlink.linux_bridges,
@@ -139,7 +141,8 @@ def _find_flow_drift(
     was: DesiredState, now: DesiredState, deltas: Sequence[tuple[str, Delta[FlowKey, FlowValue]]]
 ) -> Iterator[_Difference]:
     for bridge, delta in deltas:
-        before, after = was.flows.get(bridge), now.flows.get(bridge)
+        before = was.flows.get(bridge)
+        after = now.flows.get(bridge)
         if before is None or after is None or bridge not in now.ovs.bridges:
             continue
         # Find the flows whose desired content has changed, so that they are not mistaken for drift.
@@ -185,7 +188,8 @@ def _find_meter_drift(
     for bridge, delta in deltas:
         if bridge not in now.ovs.bridges:
             continue
-        before, after = was.meters.get(bridge, {}), now.meters.get(bridge, {})
+        before = was.meters.get(bridge, {})
+        after = now.meters.get(bridge, {})
         for problem, meter_id, _ in _classify_differences(delta):
             if before.get(meter_id) == after.get(meter_id):
                 owner = now.meter_owners.get((bridge, meter_id), now.ovs.bridges[bridge].owner)

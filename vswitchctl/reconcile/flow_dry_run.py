@@ -223,7 +223,8 @@ class FlowDryRun:
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
-        datapath, bridge = question.spec.datapath_type, self._choose_test_bridge(question)
+        datapath = question.spec.datapath_type
+        bridge = self._choose_test_bridge(question)
         accepted = self._accepted[datapath]
         (probed_at, cached_kinds) = self._loop.preview.probed.get(datapath, (-inf, set()))
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
@@ -273,7 +274,8 @@ class FlowDryRun:
 
     def _create_tester(self, question: NewFlows, bridge: str | None) -> FlowTester:
         """Return a function that tests flows on a bridge. If `bridge` is None, use a temporary bridge."""
-        datapath, openflow = question.spec.datapath_type, self._loop.openflow
+        datapath = question.spec.datapath_type
+        openflow = self._loop.openflow
         if bridge is not None:
             return lambda flows: {error.key: error.message for error in openflow.rehearse(bridge, flows)}
         if datapath not in self._probes:

@@ -126,7 +126,8 @@ class FlowPass:
 
     def _held(self) -> list[str]:
         """Return the bridges of topologies that do not compile."""
-        faults, bridges = self._desired.faults, self._desired.ovs.bridges
+        faults = self._desired.faults
+        bridges = self._desired.ovs.bridges
         if not faults:
             return []
         return [name for name in self._existing & bridges.keys() if bridges[name].owner.topology in faults]
@@ -206,7 +207,8 @@ class FlowPass:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
     def _update_flows(self, bridge: str) -> None:
-        observed, target = self.replica.flows(bridge), self._desired.flows[bridge]
+        observed = self.replica.flows(bridge)
+        target = self._desired.flows[bridge]
         settled = self.replica.settled(bridge)
         if settled is target:
             return
@@ -331,7 +333,8 @@ class FlowPass:
 
     def _delete_unused_meters(self, bridge: str) -> None:
         """Delete the unwanted meters of a bridge, after the flows have stopped referring to them."""
-        desired, observed = self._desired.meters.get(bridge, {}), self.replica.meters(bridge).owned
+        desired = self._desired.meters.get(bridge, {})
+        observed = self.replica.meters(bridge).owned
         unused = observed.keys() - desired.keys()
         if unused:
             self._apply_meters(bridge, {}, (), unused)
@@ -419,7 +422,8 @@ class FlowPass:
             self._report_blocked(bridge, uses)
 
     def _flush_waiting_zones(self, ovs: Ovs) -> None:
-        held_zones, waiting = self._keep_held_zones_closed(), sorted(self._handover.waiting)
+        held_zones = self._keep_held_zones_closed()
+        waiting = sorted(self._handover.waiting)
         try:
             for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
                 self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
@@ -443,7 +447,8 @@ class FlowPass:
 
         A tenant can read the status of its interfaces, so only the bridge's error may name other objects.
         """
-        bridge_owner, unflushed = self._desired.ovs.bridges[bridge].owner, list[str]()
+        bridge_owner = self._desired.ovs.bridges[bridge].owner
+        unflushed = list[str]()
         for zone, user in sorted(uses):
             owner = self._desired.cookies.get(user, bridge_owner)
             if self._zones.is_contested((zone, user)):

@@ -121,7 +121,8 @@ class FlowReplica:
 
         To save memory, the cached flows are replaced with references to the identical desired flows.
         """
-        observed, whole = self._flows[bridge], desired.whole
+        observed = self._flows[bridge]
+        whole = desired.whole
         # If both flow tables start with the same key object, assume that they already share memory.
         is_shared = next(iter(observed.owned), None) is next(iter(whole), None)
         if not is_shared:

@@ -159,7 +159,8 @@ class HostUses:
 
         `uplinks` names the uplink NICs on the kernel datapath. Raises ApplyError.
         """
-        before, devices = self.known, unattached_devices(uplinks, ovs)
+        before = self.known
+        devices = unattached_devices(uplinks, ovs)
         uses = self._read(devices) if devices else {}
         self.known = self._same({name: use for name, use in uses.items() if use != DeviceUse()})
         return self.known is not before
@@ -289,7 +290,8 @@ class HostState:
         The user may have switched the VM to another network. With outdated data, the daemon would wrongly
         move the device back.
         """
-        before, self._moved_taps = self._moved_taps, moved_taps(libvirt.read(), netlink, ovs)
+        before = self._moved_taps
+        self._moved_taps = moved_taps(libvirt.read(), netlink, ovs)
         devices = {device for device, _ in self._moved_taps - before}
         if devices:
             vms = libvirt.read().domains

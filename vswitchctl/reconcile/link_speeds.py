@@ -16,7 +16,8 @@ class LinkSpeeds:
     """
 
     def __init__(self, netlink: Netlink, ovs: Ovs) -> None:
-        self._netlink, self._ovs = netlink, ovs
+        self._netlink = netlink
+        self._ovs = ovs
         self.known: Mapping[str, int] = {}
         self.ovs_version = ""
 
@@ -30,8 +31,10 @@ class LinkSpeeds:
         }
         if not devices:
             return False
-        known, version = {**self.known, **self._netlink.speeds(devices)}, self._ovs.version
+        known = {**self.known, **self._netlink.speeds(devices)}
+        version = self._ovs.version
         if (known, version) == (self.known, self.ovs_version):
             return False
-        self.known, self.ovs_version = known, version
+        self.known = known
+        self.ovs_version = version
         return True

@@ -93,7 +93,8 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
     """
     acls = stored.topology.acls
     if other is not None:
-        other_acls, places = other.topology.acls, other.places
+        other_acls = other.topology.acls
+        places = other.places
         acls = {
             name: rules
             for name, rules in acls.items()

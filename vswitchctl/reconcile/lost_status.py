@@ -43,7 +43,8 @@ class LostStatus:
 
     def repair(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         """Call this after each pass. A new doubt causes no request, as the status may be on its way."""
-        earlier, self._doubtful = self._doubtful, doubtful_ports(netlink, ovs)
+        earlier = self._doubtful
+        self._doubtful = doubtful_ports(netlink, ovs)
         now = time.monotonic()
         overdue = [owner for owner in earlier & self._doubtful if not self._backoff.waiting(owner, now)]
         self._backoff.note(self._doubtful, earlier, set())

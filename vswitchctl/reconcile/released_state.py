@@ -57,7 +57,9 @@ class ReleasedState:
 
     def _delete_learned_flows(self) -> None:
         # The entries of an audit that has only ended stay, because the daemon must save them first.
-        tags, ports, audits = self._numbers("tag"), self._numbers("port"), self._reassigned("audit")
+        tags = self._numbers("tag")
+        ports = self._numbers("port")
+        audits = self._reassigned("audit")
         tables = {AUDIT_RECORD.id} if audits else set()
         if tags:
             tables |= LEARNED_IDS - {AUDIT_RECORD.id}

@@ -59,7 +59,8 @@ class Zones:
         The topologies in `frozen` keep their zones, because they do not compile and so keep their flows.
         """
         if declared is not self._declared or frozen != self._frozen:
-            self._declared, self._frozen = declared, frozen
+            self._declared = declared
+            self._frozen = frozen
             self._review(self._users)
 
     def learn_users(self, bridge: str, flows: FlowTable) -> None:
@@ -84,7 +85,8 @@ class Zones:
             return
         holders = dict(self.holders)
         for zone in zones:
-            user, record = self._users[zone], self._records.get(zone)
+            user = self._users[zone]
+            record = self._records.get(zone)
             holders[zone] = NO_HOLDER
             if user == NO_USER:
                 continue

@@ -146,7 +146,8 @@ class SettingRunner(Watcher):
         """Start the settings that have work, and return the seconds until the next one may have some."""
         now = time.monotonic()
         with self._lock:
-            inputs, is_comparing = self._inputs, now >= self._next_comparison
+            inputs = self._inputs
+            is_comparing = now >= self._next_comparison
             if is_comparing:
                 self._next_comparison = math.inf
             idle = [run for run in self._runs if run.thread is None]
@@ -193,15 +194,18 @@ class SettingRunner(Watcher):
             if not isinstance(error, VswitchctlError | OSError):
                 LOG.exception("cannot update %s because of an internal error", setting.name)
             problem = Problem(setting.failure_status, f"cannot update {setting.name}: {error}")
-            attempt, must_apply = Attempt(wanted, dict.fromkeys(wanted or [None], problem)), True
+            attempt = Attempt(wanted, dict.fromkeys(wanted or [None], problem))
+            must_apply = True
         _log_new_problems(before, attempt)
         now = time.monotonic()
         with self._lock:
             if not is_reachable or (must_apply and attempt.problems):
                 delay = min(retry_delay(run.failures), MAX_RETRY_DELAY, setting.check_interval)
-                run.failures, run.next_check = run.failures + 1, now + delay
+                run.failures = run.failures + 1
+                run.next_check = now + delay
             elif must_apply:
-                run.failures, run.next_check = 0, now + setting.check_interval if wanted else math.inf
+                run.failures = 0
+                run.next_check = now + setting.check_interval if wanted else math.inf
             if attempt is not before:
                 run.attempt, run.generations = attempt, _generations(inputs)
             run.next_poll = now + pause
@@ -263,7 +267,8 @@ def _unapplied(run: _Run, wanted: _Items, generations: Mapping[str, int]) -> Ite
     for key, item in wanted.items():
         if item.owner is None or item.owner.topology not in generations or item.obstacle:
             continue
-        problem, topology = run.attempt.problems.get(key), item.owner.topology
+        problem = run.attempt.problems.get(key)
+        topology = item.owner.topology
         has_failed = problem is not None and problem.status == "failed"
         if not run.attempt.covers(key, item) or (
             has_failed and run.generations.get(topology) != generations[topology]

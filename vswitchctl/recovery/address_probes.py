@@ -28,7 +28,8 @@ PROBE_INTERVALS: Final = (1.0, 1.0, 2.0)
 
 _SECRET: Final = secrets.token_bytes(16)
 
-_DESTINATION_MAC, _ARP_TARGET_MAC = slice(0, 6), slice(32, 38)
+_DESTINATION_MAC = slice(0, 6)
+_ARP_TARGET_MAC = slice(32, 38)
 
 
 def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -> dict[str, str]:
@@ -44,7 +45,8 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
             interface = topology.interface(end)
             if interface is None or not isinstance(topology.nodes.get(bridge), Bridge):
                 continue
-            mac, tag = _probe_mac(topology.name, interface.network), vm.stored.tags[interface.network]
+            mac = _probe_mac(topology.name, interface.network)
+            tag = vm.stored.tags[interface.network]
             for address in (ip_interface(text).ip for text in interface.ip):
                 targets[mac, str(address)] = vm.domain.uuid
                 packets[bridge].append(continue_in(L2_LEARNING, _probe(mac, address.packed), {NETWORK: tag}))

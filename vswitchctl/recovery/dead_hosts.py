@@ -41,7 +41,8 @@ def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
     threads = ThreadPoolExecutor(max(1, len(members)), "liveness")
     replies = {threads.submit(observe): member for member, observe in members.items()}
     threads.shutdown(wait=False)
-    votes, objections = 0, list[str]()
+    votes = 0
+    objections = list[str]()
     for reply in as_completed(replies):
         try:
             view = reply.result()

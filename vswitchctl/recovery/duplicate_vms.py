@@ -94,7 +94,8 @@ class DuplicateVms(Worker):
 
     def _check(self) -> float | None:
         with self._lock:
-            admitted, is_loaded = self._admission.admitted, self._store.loaded
+            admitted = self._admission.admitted
+            is_loaded = self._store.loaded
             if not is_loaded and admitted is None:
                 return None
             domains = self._domains()
@@ -125,7 +126,8 @@ class DuplicateVms(Worker):
 
     def _can_probe(self) -> bool:
         last_pass = self._loop.snapshot().last_pass
-        desired, ovs = last_pass.desired, last_pass.ovs
+        desired = last_pass.desired
+        ovs = last_pass.ovs
         if ovs is None or last_pass.stale:
             return False
         return time.monotonic() > self._uplink_deadline or not (

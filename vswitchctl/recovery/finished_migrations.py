@@ -33,7 +33,8 @@ class FinishedMigrations(Worker):
     def seal(self) -> float:
         """Seal the handovers that the previous call has seen, and return the seconds until the next call."""
         # The worker retries sooner after an error, and must not take a fresh handover for an old one then.
-        before, self._seen = self._seen, {}
+        before = self._seen
+        self._seen = {}
         if not (self._local_store.connected and self._is_member()):
             return SEAL_INTERVAL
         now = self._local_store.open_handovers()

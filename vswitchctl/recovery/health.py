@@ -15,7 +15,8 @@ from vswitchctl.recovery.saved_intent import SAVED_STATE, describe_restored
 
 
 def _observe_saved_intent(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    host, state = snapshot.host, loop.snapshot().fact(SAVED_STATE)
+    host = snapshot.host
+    state = loop.snapshot().fact(SAVED_STATE)
     fault = partial(HealthView, kind="host", name="", health=Health.DEGRADED, cause=f"saved-intent:{host}")
     if state.restored_from is not None:
         yield fault(

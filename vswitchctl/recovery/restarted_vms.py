@@ -109,7 +109,8 @@ class RestartedVms(Worker):
 
     def _undisputed(self, arrivals: Sequence[Arrival]) -> dict[Arrival, str]:
         """Return the libvirt domain of each arrival whose VM no second host claims."""
-        counts, domains = Counter((arrival.topology, arrival.node) for arrival in arrivals), {}
+        counts = Counter((arrival.topology, arrival.node) for arrival in arrivals)
+        domains = {}
         for arrival in arrivals:
             stored = self._store_of(arrival).read().get(arrival.topology)
             vm = None if stored is None else stored.topology.nodes.get(arrival.node)

@@ -80,7 +80,8 @@ class SavedIntent(Worker):
         except VswitchctlError as error:
             if str(error) != self._state.error:
                 LOG.warning("this host cannot boot without the intent database: %s", error)
-            self._state, delay = SavedState(error=str(error)), RETRY_INTERVAL
+            self._state = SavedState(error=str(error))
+            delay = RETRY_INTERVAL
         self._loop.submit(SAVED_STATE, self._state)
         return delay
 

@@ -40,7 +40,8 @@ class Recovery:
 
     def create_workers(self, context: RuntimeContext) -> Iterator[BackgroundWorker]:
         """Create the background workers, without starting them."""
-        store, record_event = context.store, context.record_event
+        store = context.store
+        record_event = context.record_event
         duplicates = DuplicateVms(store, context.loop, context.peers, record_event)
         restarted = RestartedVms(
             store, self._store, self._witness, self._dead_hosts, self._stopped_daemons, record_event

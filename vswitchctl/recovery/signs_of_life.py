@@ -63,7 +63,8 @@ class Witness:
         if host == self._loop.host or is_host_alive(self._peers, host):
             return DAEMON_REPLIES
         snapshot = self._loop.snapshot()
-        last_pass, ovs = snapshot.last_pass, snapshot.last_pass.ovs
+        last_pass = snapshot.last_pass
+        ovs = snapshot.last_pass.ovs
         if ovs is None or last_pass.stale:
             raise self._cannot_observe()
         layouts = list(list_layouts(HealthSnapshot(self._loop.host, self._loop.read_intent(), last_pass)))

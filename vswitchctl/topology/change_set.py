@@ -204,7 +204,8 @@ def _first_link_name(link: Link) -> str:
 
 def topology_change_set(before: Topology, topology: Topology) -> ChangeSet:
     """Return the change set that turns `before` into `topology`, without any 'file:line' locations."""
-    entities, order = {}, {}
+    entities = {}
+    order = {}
     for section in SECTIONS:
         if getattr(topology, section) is getattr(before, section):
             continue

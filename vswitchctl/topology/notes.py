@@ -22,7 +22,8 @@ def policy_notes(document: Document) -> tuple[Finding, ...]:
 
     A document with errors gets no notes.
     """
-    topology, sources = document.topology, document.sources
+    topology = document.topology
+    sources = document.sources
     if topology is None or document.errors:
         return ()
     searches = (search for hooks in load_hooks(CheckHooks).values() for search in hooks.notes)

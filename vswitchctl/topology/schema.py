@@ -56,7 +56,8 @@ def json_schema_text() -> str:
 
 def _apply_declaration(properties: dict[str, Any], declared: DeclaredKey) -> None:
     """Add a key's custom constraints and examples to the JSON Schema that pydantic generated."""
-    generated, schema = properties[declared.name], declared.options.schema
+    generated = properties[declared.name]
+    schema = declared.options.schema
     examples = {"examples": list(declared.options.examples)} if declared.options.examples else {}
     if declared.accepts_single_item:
         schema = one_or_many(schema or generated["items"])

@@ -18,7 +18,8 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
     A new node is marked `standalone`, so that it survives when a topology file is applied. Raise UserError if
     no bridge can be chosen for an unlinked interface.
     """
-    node, existing = document.node, topology.nodes.get(name)
+    node = document.node
+    existing = topology.nodes.get(name)
     if existing is not None and not isinstance(existing, EndpointNode):
         raise UserError(
             (

@@ -199,7 +199,8 @@ class _SiteBuilder:
         interfaces: dict[str, Any] = {}
         for mac, interface in node.interfaces.items():
             self.nics[mac] = key
-            network, note = self.on_lan.get((host, interface.network)), interface.description
+            network = self.on_lan.get((host, interface.network))
+            note = interface.description
             bridge = bridges.get(f"{name}:{mac}", "")
             is_plugged = self.plug and (network is not None or bool(bridge))
             if network is None:

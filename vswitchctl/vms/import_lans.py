@@ -20,7 +20,8 @@ def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
     networks = {name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)}
     nodes = dict(topology.nodes)
     for device, use in sorted(uses.items()):
-        trunk, bridges = dict[str, int](), list[str]()
+        trunk = dict[str, int]()
+        bridges = list[str]()
         for name, tag in sorted(use.vlans.items(), key=lambda item: (item[1], item[0])):
             bridge = uses[name].master if name in uses else ""
             network = networks.get(bridge)
@@ -46,7 +47,8 @@ def lan_node(device: str, trunk: Mapping[str, int], bridges: Sequence[str]) -> L
 
 def choose_unused_name(name: str, taken: Collection[str]) -> str:
     """Return `name`, shortened to the maximum length, with a numeric suffix if the name is taken."""
-    candidate, number = name[:MAX_NAME_LENGTH], 2
+    candidate = name[:MAX_NAME_LENGTH]
+    number = 2
     while candidate in taken:
         candidate = f"{name[: MAX_NAME_LENGTH - 6]}-{number}"
         number += 1

@@ -19,7 +19,8 @@ from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.vms.import_lans import lan_node
 
-UNPLUGGED_NETWORK, BYPASS_NETWORK = "unplugged", "bypass"
+UNPLUGGED_NETWORK = "unplugged"
+BYPASS_NETWORK = "bypass"
 """The names of two placeholder networks, for imported NICs that are not attached to a bridge.
 
 'unplugged' holds disconnected NICs. 'bypass' holds NICs without a TAP device, such as PCI passthrough

@@ -143,7 +143,8 @@ class VmService:
         # Refresh the cached VMs, because libvirt sends no event when an autostart setting changes.
         if reload_vms:
             self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
-        host, domains = self._loop.host, self.libvirt().read()
+        host = self._loop.host
+        domains = self.libvirt().read()
         unprotected = autostart_findings(intent, domains, read_hook_state())
         return chain(vm_findings, libvirt_network_findings(intent, host, domains), unprotected)
 

@@ -39,7 +39,8 @@ AUDIT = logging.getLogger("vswitchctl.audit")
 _log = logging.getLogger(__name__)
 
 REALM = 'Bearer realm="vswitchctl"'
-MAX_WARNINGS_PER_SECOND, MAX_WARNING_BURST = 0.1, 3
+MAX_WARNINGS_PER_SECOND = 0.1
+MAX_WARNING_BURST = 3
 """The rate limit and burst size for log warnings about one unauthenticated client.
 
 The limit prevents a client from flooding the log.
@@ -206,7 +207,8 @@ class Guard:
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
-        name_token, caller_token = ACTING.set(caller.name), CALLER.set(caller)
+        name_token = ACTING.set(caller.name)
+        caller_token = CALLER.set(caller)
         slot = self._concurrent.held(caller.account) if caller.account else nullcontext()
         try:
             with slot, self._sessions.entered(caller, peer):

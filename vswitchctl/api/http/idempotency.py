@@ -224,7 +224,8 @@ async def _reply_with_operation(operation_id: str, scope: Scope) -> Response:
     If the retry has a `wait` parameter, first wait up to that many seconds for the operation to end.
     """
     request = Request(scope)
-    host, waiting = request.app.state.host, request.app.state.waiting
+    host = request.app.state.host
+    waiting = request.app.state.waiting
     try:
         operation = await in_thread(waiting, lambda: host.operations.get(operation_id))
     except NotFound as error:

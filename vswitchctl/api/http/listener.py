@@ -119,9 +119,11 @@ class Door:
             protocol.on_end = ended.set
             return protocol
 
-        seconds, tls = None, None
+        seconds = None
+        tls = None
         if self._listener.tls is not None:
-            seconds, tls = self._limits.head, Telling(self._listener.tls(), connection)
+            seconds = self._limits.head
+            tls = Telling(self._listener.tls(), connection)
         # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
         context: Any = tls
         try:

@@ -21,7 +21,8 @@ router = noun_router("doctor", "/doctor")
 
 def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
     """Check whether the hosts use separate databases (split brain) or have clock skew."""
-    peers, requested_at = peers_of(request), time.time()
+    peers = peers_of(request)
+    requested_at = time.time()
     if is_of_one(request):
         return ()
     try:

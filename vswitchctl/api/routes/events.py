@@ -31,7 +31,8 @@ MAX_SUBSCRIBERS = 1000
 Each client costs the daemon one asyncio task and the memory for at most one batch of events.
 """
 
-MAX_LATEST_EVENTS, MAX_EVENT_AGE = 1000, 366 * 86400
+MAX_LATEST_EVENTS = 1000
+MAX_EVENT_AGE = 366 * 86400
 
 router = noun_router("events")
 
@@ -231,7 +232,8 @@ class _EventNotifier:
 
     def _wake_streams(self) -> None:
         self._wake_pending = False
-        woken, self._next = self._next, asyncio.Event()
+        woken = self._next
+        self._next = asyncio.Event()
         woken.set()
 
 

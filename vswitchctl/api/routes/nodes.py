@@ -96,6 +96,7 @@ def plan_delete(request: Request, topology: str, name: str, host: HostDep) -> Pl
 
 
 def _plan(request: Request, host: Host, topology: str, name: str, document: NodeDocument | None) -> PlanView:
-    hosts, asked = host.inventory.stored(topology).hosts, NodeRequest(topology, name, document)
+    hosts = host.inventory.stored(topology).hosts
+    asked = NodeRequest(topology, name, document)
     change = PlanRequest(lambda: host.planner.propose(asked))
     return planned(request, hosts, own=partial(host.planner.plan, asked), body=document, change=change)

@@ -110,7 +110,8 @@ async def _wait_for_local_end(operations: ClusterOperations, operation_id: str, 
 
     Progress updates are ignored, because handling them would slow the operation down.
     """
-    loop, ended = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ended = asyncio.Event()
 
     def wake() -> None:
         with suppress(RuntimeError):  # Ignore the error if the asyncio loop has already closed.

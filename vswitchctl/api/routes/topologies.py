@@ -96,7 +96,8 @@ def plan(
     if isinstance(document, ProposedChange):
         plan_change = partial(host.planner.plan_change, document, flows=flows, impact=impact)
         return planned(request, frozenset(), own=plan_change)
-    asked, stored = document_request(host, document), known(host, document.topology.name)
+    asked = document_request(host, document)
+    stored = known(host, document.topology.name)
     plan_locally = partial(host.planner.plan, asked, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
     change = PlanRequest(lambda: host.planner.propose(asked), flows, impact)

@@ -46,7 +46,8 @@ def read(text: TopologyText, host: HostDep) -> ReadTopology:
     its line number.
     """
     suffix = text.file[text.file.rfind(".") :].lower() if "." in text.file else ""
-    content, file_format = text.text.removeprefix("\ufeff"), FORMATS.get(suffix, "yaml")
+    content = text.text.removeprefix("\ufeff")
+    file_format = FORMATS.get(suffix, "yaml")
     if file_format == "yaml":
         document = load_yaml(content, text.file, partial(stored_standalone_nodes, host))
     else:

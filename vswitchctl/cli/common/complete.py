@@ -34,7 +34,8 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
     from vswitchctl.cli.common.context import daemon_at, invocation
 
     # Typer skips the global options callback during completion, so read the options directly.
-    options, params = invocation(ctx), ctx.find_root().params
+    options = invocation(ctx)
+    params = ctx.find_root().params
     options.url = params.get("url") or None
     options.socket, options.token_file, options.ca_file = (
         Path(params[name]) if params.get(name) else None for name in ("socket", "token_file", "ca_file")

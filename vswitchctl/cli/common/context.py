@@ -165,7 +165,8 @@ def _socket_without_validation(asked: Invocation) -> Path | None:
     """
     from vswitchctl import config_file
 
-    prefix, unchecked_names = config_file.PREFIX.lower(), {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
+    prefix = config_file.PREFIX.lower()
+    unchecked_names = {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
     variables = [
         (name.lower().removeprefix(prefix), text)
         for name, text in os.environ.items()

@@ -43,4 +43,5 @@ def _escape_in_place(text: Text) -> None:
             Span(len(escape_line(original[:start])), len(escape_line(original[:end])), style)
             for start, end, style in text.spans
         ]
-        text.plain, text.spans = escaped, spans
+        text.plain = escaped
+        text.spans = spans

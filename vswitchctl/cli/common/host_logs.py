@@ -49,7 +49,8 @@ class HostLogs(Generic[Entry]):
     def __init__(self, ctx: typer.Context, read: Callable[[Client], Sequence[Entry]]) -> None:
         """Read the stored entries of each host with `read`, and record the hosts that do not reply."""
         invocation = context.invocation(ctx)
-        self._daemon, self._missing = context.daemon_at(ctx), invocation.missing
+        self._daemon = context.daemon_at(ctx)
+        self._missing = invocation.missing
         self._selected = invocation.host
         self._read: Callable[[Client], Sequence[Entry]] = read
         self._arrivals: Queue[tuple[str, Entry] | Exception] = Queue(MAX_WAITING_ENTRIES)

@@ -61,7 +61,8 @@ def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[W
     """
     position = 0
     while position < len(arguments):
-        text, length = arguments[position], 1
+        text = arguments[position]
+        length = 1
         option, equals, attached = text.partition("=")
         if text == "--":
             yield Word("--", None, arguments[position:])

@@ -69,7 +69,8 @@ def print_matches(site: Site, name: str, matches: Sequence[Match], json: bool) -
 
 def print_topology(site: Site, name: str, json: bool) -> None:
     """Print a summary of a topology, followed by a table of the topology's objects."""
-    detail, noun = site.client.topology(name), CATALOG["topologies"]
+    detail = site.client.topology(name)
+    noun = CATALOG["topologies"]
     if json:
         entities = [json_of(site, ENTITIES, entity, name) for entity in detail.entities]
         print_json({**dict(detail), "view": json_of(site, noun, detail.view), "entities": entities})
@@ -137,7 +138,8 @@ def _print_details(site: Site, match: Match) -> None:
     related = {plural: views for plural, views in _related(site, match) if views}
     lines = [(f"{_title(name)}:", cell(value)) for name, value in _fields(site, match, related).items()]
     lines = [(title, text) for title, text in lines if text]
-    width, terminal = max(len(title) for title, _ in lines) + 1, console()
+    width = max(len(title) for title, _ in lines) + 1
+    terminal = console()
     for title, text in lines:
         terminal.print(Text.assemble((title.ljust(width), "bold"), text), soft_wrap=True)
     # Omit redundant columns: for example, the list of one router's routes needs no 'router' column.
@@ -153,7 +155,8 @@ def _print_details(site: Site, match: Match) -> None:
 
 def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str, object]:
     """Return the fields to print for an object, starting with its name and ending with its 'file:line'."""
-    noun, view = CATALOG[match.plural], match.view
+    noun = CATALOG[match.plural]
+    view = match.view
     fields: dict[str, object] = {"name": next(iter(noun.names(view))), **dict(view)}
     if match.plural == "vms":
         del fields["domain"]

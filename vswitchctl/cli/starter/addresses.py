@@ -51,14 +51,16 @@ def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outs
     subnet = _requested_subnet(request, host) or _subnet_of(lan_device, host)
     if subnet is None:
         return None
-    next_hop, next_hop_check = request.next_hop or _known_next_hop(subnet, host), ""
+    next_hop = request.next_hop or _known_next_hop(subnet, host)
+    next_hop_check = ""
     if next_hop is None:
         next_hop = next(address for address in subnet.hosts() if address != request.outside_address)
         next_hop_check = (
             f"The next hop {next_hop} is a guess. Check that this address is the router of the subnet "
             f"{subnet}."
         )
-    address, address_check = request.outside_address, ""
+    address = request.outside_address
+    address_check = ""
     if address is None:
         address = _guess_address(subnet, next_hop, host)
         if address is None:

@@ -42,7 +42,8 @@ def choose_hosts(
     If a host's tunnel address is unknown, the host gets an example address outside the subnets in `taken`.
     Raise UserError if there are not enough example addresses.
     """
-    names, checks = list(request.hosts or filter(is_name, cluster)), []
+    names = list(request.hosts or filter(is_name, cluster))
+    checks = []
     if not request.hosts and len(names) < 2:
         names = names or list(filter(is_name, [own_name]))
         examples = [name for name in EXAMPLE_HOSTS if name not in names][len(names) - 3 :]

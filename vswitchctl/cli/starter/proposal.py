@@ -85,10 +85,8 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
         if wants_uplink:
             option = "--interface DEVICE" if uplink is None else "--outside-address ADDRESS/PREFIX"
             raise UserError(f"cannot connect the VMs to the outside, because {reason}", f"add {option}")
-        uplink, no_uplink_check = (
-            None,
-            f"The VMs cannot reach the outside network, because {reason}. {ADD_UPLINK}",
-        )
+        uplink = None
+        no_uplink_check = f"The VMs cannot reach the outside network, because {reason}. {ADD_UPLINK}"
     taken = [] if outside is None else [outside.address.network]
     hosts = SiteHosts({})
     if request.template is not Template.NAT:

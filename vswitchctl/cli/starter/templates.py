@@ -99,7 +99,8 @@ def _header(proposal: Proposal, with_schema: bool) -> Iterator[str]:
 
 
 def _hosts(proposal: Proposal) -> Iterator[str]:
-    request, addresses = proposal.request, proposal.hosts.addresses
+    request = proposal.request
+    addresses = proposal.hosts.addresses
     if request.template is Template.TRUNK:
         yield "# To add a host to the topology, add the host's name to the list below."
         yield from _check(proposal.hosts.check)

@@ -266,7 +266,8 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
             intent = reads.intent()
     with _record_read_error(unknown, "devices"):
         observed = reads.netlink()
-        devices, mtus = observed.addressed, _read_mtus(observed, intent)
+        devices = observed.addressed
+        mtus = _read_mtus(observed, intent)
     with _record_read_error(unknown, "ways to other hosts"):
         ping_results |= ping_addresses(peer_ping_sizes(intent, settings.host)) if ping_hosts else {}
     if not switch.unknown:

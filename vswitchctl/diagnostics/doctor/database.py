@@ -50,7 +50,9 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _check_schema(database: DatabaseFacts) -> FindingView:
-    check, served, wanted = "intent database", database.served, database.wanted
+    check = "intent database"
+    served = database.served
+    wanted = database.wanted
     if served == wanted:
         return _finding(
             check=check, level="ok", found=f"the database replies at {database.remote} (schema {served})"

@@ -11,7 +11,8 @@ from functools import partial
 from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
-NON_OWNER_WRITE_BITS, NON_OWNER_READ_BITS = 0o022, 0o044
+NON_OWNER_WRITE_BITS = 0o022
+NON_OWNER_READ_BITS = 0o044
 """The file mode bits that give write access and read access to 'group' and 'others'."""
 
 _RECOMMENDED_MODES = {"directory": 0o700, "socket": 0o600, "database": 0o600}

@@ -133,7 +133,8 @@ def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) 
     ]
     for host, offset in offsets.items():
         if host not in accurate_hosts:
-            skew, peers = offset - median_offset, ", ".join(accurate_hosts)
+            skew = offset - median_offset
+            peers = ", ".join(accurate_hosts)
             yield FindingView(
                 area="kernel",
                 check="clock",

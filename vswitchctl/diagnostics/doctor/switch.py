@@ -14,7 +14,8 @@ from vswitchctl.plurals import counted
 MIN_OVS_VERSION = (3, 1)
 """This is the oldest version of Open vSwitch that vswitchctl supports."""
 
-CONNTRACK_WARNING_RATIO, CONNTRACK_ERROR_RATIO = 0.8, 0.95
+CONNTRACK_WARNING_RATIO = 0.8
+CONNTRACK_ERROR_RATIO = 0.95
 """A conntrack table causes a warning when it is 80% full, and an error when it is 95% full."""
 
 _finding = partial(FindingView, area="switch")

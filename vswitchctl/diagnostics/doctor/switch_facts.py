@@ -41,7 +41,8 @@ The Port table can be large, so these columns are read only if a managed bridge 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
     """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
     appctl = Unixctl(rundir, REPLY_TIMEOUT)
-    vswitchd, connections = "", None
+    vswitchd = ""
+    connections = None
     try:
         appctl("version")
         connections = _read_conntrack_usage(appctl)
@@ -56,7 +57,8 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
             remote, error.message, vswitchd, start=start_remedy(remote), connections=connections
         )
     root: Row = next(iter(tables["Open_vSwitch"]), {})
-    config, ids = root.get("other_config", {}), root.get("external_ids", {})
+    config = root.get("other_config", {})
+    ids = root.get("external_ids", {})
     return SwitchFacts(
         remote=remote,
         vswitchd=vswitchd,

@@ -325,7 +325,8 @@ class HostNames:
 
         The filter includes the flows of the networks' endpoints, links, ACLs and Linux bridges.
         """
-        topology, names = stored.topology, frozenset(networks)
+        topology = stored.topology
+        names = frozenset(networks)
         ends = {
             end: interface for end, interface in topology.endpoints().items() if interface.network in names
         }

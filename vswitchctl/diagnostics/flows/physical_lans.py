@@ -50,7 +50,8 @@ class LanPaths:
         Standby gateways are included, because they can become active at any time. The list is empty unless
         the frame's outside address belongs to an endpoint of the topology.
         """
-        topology, network = self._topology, self._network(uplink, vid) or ""
+        topology = self._topology
+        network = self._network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())
         hops = (
             topology.nat_hop_mac(name, route.via)

@@ -88,7 +88,8 @@ class Selection:
     @property
     def bridges(self) -> tuple[str, ...]:
         """Return the bridges that may have flows that match the query."""
-        names, query = self._names, self._query
+        names = self._names
+        query = self._query
         if query.topology is not None:
             names.topology(query.topology)
         if query.bridge is not None:

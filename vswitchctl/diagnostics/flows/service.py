@@ -54,9 +54,12 @@ class FlowService:
         The tables are shared between threads. Raise Unreachable if the host's state cannot be read.
         """
         snapshot = self._loop.snapshot()
-        ovs, towards = snapshot.last_pass.desired.ovs, snapshot.last_pass.desired.towards
-        intent, ofports = self._store.read(), self._loop.ofports()
-        names, current_inputs = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
+        ovs = snapshot.last_pass.desired.ovs
+        towards = snapshot.last_pass.desired.towards
+        intent = self._store.read()
+        ofports = self._loop.ofports()
+        names = self._names()
+        current_inputs = (intent, ovs.bridges, ovs.ports, ofports)
         cached_inputs = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
         values = towards, snapshot.holders
         if (

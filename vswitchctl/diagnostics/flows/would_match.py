@@ -32,7 +32,9 @@ ALIASES = {
 }
 """`ALIASES` maps each alternative field name to the name that vswitchctl uses."""
 
-_TCP, _UDP, _SCTP = f.PROTO_TCP, f.PROTO_UDP, f.PROTO_SCTP
+_TCP = f.PROTO_TCP
+_UDP = f.PROTO_UDP
+_SCTP = f.PROTO_SCTP
 PROTOCOLS: dict[str, tuple[int, int | None]] = {
     "ip": (f.ETH_TYPE_IPV4, None),
     "ipv4": (f.ETH_TYPE_IPV4, None),
@@ -271,13 +273,15 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
 
     The mask is -1 for an exact match.
     """
-    offset, end = 0, len(oxm)
+    offset = 0
+    end = len(oxm)
     while offset + 4 <= end:
         header = int.from_bytes(oxm[offset : offset + 4], "big")
         length = header & 0xFF
         offset += 4
         if header >> 16 == EXPERIMENTER:
-            offset, length = offset + 4, max(0, length - 4)
+            offset = offset + 4
+            length = max(0, length - 4)
         if header & HAS_MASK:
             half = offset + (length >> 1)
             mask = int.from_bytes(oxm[half : offset + length], "big")

@@ -33,7 +33,8 @@ class Endpoints:
         self._by_host = defaultdict[str, set[Endpoint]](set)
         self._by_entity = defaultdict[tuple[str, str], set[Endpoint]](set)
         for name, stored in intent.items():
-            topology, hosts = stored.topology, daemons(stored.topology)
+            topology = stored.topology
+            hosts = daemons(stored.topology)
             for end, interface in topology.endpoints().items():
                 node = split_end(end)[0]
                 is_vm = isinstance(topology.nodes[node], Vm)

@@ -74,7 +74,8 @@ def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterato
 
 
 def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> HealthView:
-    host, settings = snapshot.host, sources.settings()
+    host = snapshot.host
+    settings = sources.settings()
     switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
     try:
         Unixctl(settings.ovs_rundir, SWITCH_TIMEOUT)("version")

@@ -88,7 +88,8 @@ def layout_of(topology: Topology, home: str) -> Layout:
     places = {name: place for name, place in placement(topology).items() if name in infrastructure}
     uplinks = {}
     for name, bridge in (ends for link in topology.links for ends in link.ways if ends[0] in nodes):
-        node, place = nodes[name], places.get(bridge) or home
+        node = nodes[name]
+        place = places.get(bridge) or home
         patch = bond_ports(topology.name, name, bridge).patch
         port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
         host = switches[place].manager if place in switches else place

@@ -76,7 +76,8 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
     names_in_libvirt = libvirt_names(topology)
     for node_name, vm in vms.items():
         for name, interface in vm.interfaces.items():
-            end, mac = f"{node_name}:{name}", nic_of(name)
+            end = f"{node_name}:{name}"
+            mac = nic_of(name)
             if end not in links:
                 continue
             siblings = [sibling for key, sibling in vm.interfaces.items() if nic_of(key) == mac]
@@ -103,7 +104,8 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
     topology = stored.topology.name
     members = {member.mac: member for member in effective(stored.joined_nics)} if stored.refused_nics else {}
     for entity, refusal in stored.refused_nics.items():
-        node_name, mac = Section.NODES.name_of(entity), refusal.mac
+        node_name = Section.NODES.name_of(entity)
+        mac = refusal.mac
         if node_name in vms:
             member = members.get(mac)
             is_range_full = member is not None and member.problem.startswith(NO_ADDRESS_LEFT)

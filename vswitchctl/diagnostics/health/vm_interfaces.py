@@ -163,7 +163,8 @@ class InterfaceObserver:
                 for part, device in addressed
             ]
             result = probe_interfaces(targets, REPLY_TIMEOUT)
-            evidence.senders, evidence.is_complete = result.senders, result.is_complete
+            evidence.senders = result.senders
+            evidence.is_complete = result.is_complete
         return evidence
 
     def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> Verdict:
@@ -276,7 +277,8 @@ def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
 def _build_health_view(
     part: _Expected, verdict: Verdict, domains: _DomainIndex, evidence: _Evidence
 ) -> HealthView:
-    host, domain = evidence.snapshot.host, domains.get(part.domain)
+    host = evidence.snapshot.host
+    domain = domains.get(part.domain)
     vm = domain.name if domain is not None else part.name.partition(":")[0]
     ports: Sequence[PortKey] = ()
     explained_by = verdict.explained_by

@@ -154,7 +154,8 @@ def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatVie
 
 
 def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
-    topology, hosts = stored.topology, node_hosts(stored)
+    topology = stored.topology
+    hosts = node_hosts(stored)
     assigned = set[tuple[str, str]]()
     for end, interface in topology.endpoints().items():
         node = split_end(end)[0]
@@ -176,5 +177,6 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
     for member in effective(stored.joined_nics):
         for address in map(strip_prefix_length, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:
-                entity, holder = Section.NETWORKS.id(member.network), f"{member.name}:{member.mac}"
+                entity = Section.NETWORKS.id(member.network)
+                holder = f"{member.name}:{member.mac}"
                 yield _AddressUse(member.network, address, "vm", entity, holder, member.mac, member.host)

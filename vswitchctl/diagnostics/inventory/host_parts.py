@@ -42,7 +42,8 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
     for stored in intent:
         if not stored.concerns(host):
             continue
-        name, view = stored.topology.name, topology_view(stored, last)
+        name = stored.topology.name
+        view = topology_view(stored, last)
         outcome = last.outcomes.get(name)
         owners: set[Owner] = set()
         if outcome is not None and view.status not in TOPOLOGY_WIDE_STATUSES:

@@ -101,7 +101,8 @@ class Macs:
         if self._query.kind not in (None, "declared"):
             return
         for stored in self._stored:
-            links, local_nodes = wires(stored.topology), self._names.here[stored.topology.name]
+            links = wires(stored.topology)
+            local_nodes = self._names.here[stored.topology.name]
             for end, interface in stored.topology.endpoints().items():
                 if split_end(end)[0] not in local_nodes:
                     continue

@@ -64,7 +64,8 @@ class ObservedService(DeclaredService):
         reason = last_pass.stale or (
             f"number of topologies that are not in sync: {len(failed)}" if failed else ""
         )
-        datapath, version = "", ""
+        datapath = ""
+        version = ""
         try:
             ovs = self._read_switch(last_pass.ovs)
             datapath = "system" if self._loop.preview.system_datapath(ovs) else "netdev"

@@ -128,7 +128,8 @@ def _uplink_views(
         if not isinstance(uplink, Uplink) or uplink.through_host or spec is None:
             continue
         for device in uplink.interfaces:
-            peers, remedy = devices[device].peers if device in devices else (), ""
+            peers = devices[device].peers if device in devices else ()
+            remedy = ""
             if peers:
                 reason = (
                     f"uplink '{name}' is connected by a veth pair to device '{min(peers)}' in the host's "

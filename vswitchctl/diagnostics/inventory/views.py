@@ -164,7 +164,8 @@ def reported_status(stored: Stored, reports: Mapping[str, Report]) -> tuple[Stat
 
 def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView]:
     """Yield the API view of each link that has an endpoint on this host."""
-    topology, local_nodes = stored.topology, nodes_at(stored, host)
+    topology = stored.topology
+    local_nodes = nodes_at(stored, host)
     facts = Facts(host=host)
     wiring = compile_wiring(topology, facts, stored.home)
     devices: dict[str, list[str]] = defaultdict(list)

@@ -125,7 +125,8 @@ class Journal:
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
         """This random ID changes when the daemon restarts, which also resets the event numbers."""
-        self._acls, self._general_events = _FairRing(kept_of_acls), _Ring(kept)
+        self._acls = _FairRing(kept_of_acls)
+        self._general_events = _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
         self._wake_callbacks: tuple[Wake, ...] = ()

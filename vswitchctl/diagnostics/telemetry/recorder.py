@@ -50,7 +50,8 @@ class Recorder(Watcher):
 
         A port counts as up until it is reported as down.
         """
-        ovs, key = self._last.ovs, PortKey(bridge, port)
+        ovs = self._last.ovs
+        key = PortKey(bridge, port)
         spec = None if ovs is None else _port_of(ovs, key)
         if spec is None or up == (key not in self._down):
             return

@@ -82,7 +82,8 @@ def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iter
                 yield metric_families.TENANT_DROPS, (topology, tenant, reason), 0.0
     for port in by_port(names, tenants, counts):
         if port.tenant and port.summed:
-            tenant_labels, counted = (port.owner.topology, port.tenant), port.counts
+            tenant_labels = (port.owner.topology, port.tenant)
+            counted = port.counts
             yield from zip(_TENANT_FAMILIES[:-1], (tenant_labels,) * 4, counted[:4], strict=True)
             yield (
                 metric_families.TENANT_DROPS,

@@ -88,7 +88,8 @@ def _find_entry(lines: Iterable[str], connection: Connection) -> tuple[str, int]
 def original_fields(connection: Connection, given: GivenConnection | None, state: str) -> dict[str, str]:
     """Return the ct_* fields, which describe the packet that opened the connection."""
     if given is not None and given.opened is not None:
-        connection, state = given.opened, ESTABLISHED
+        connection = given.opened
+        state = ESTABLISHED
     protocol, source, destination, first, second = connection
     if "rpl" in state:
         source, destination = destination, source

@@ -7,8 +7,12 @@ import re
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NAMES, PROTOCOLS_WITH_PORTS
 from vswitchctl.model.state.conntrack import CARRIED, RENEWED
 
-NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|trk"
-RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
+NEW = "new|trk"
+ESTABLISHED = "est|trk"
+REPLY = "est|rpl|trk"
+UNTRACKED = "inv|trk"
+RELATED = "rel|trk"
+RELATED_REPLY = "rel|rpl|trk"
 
 Connection = tuple[str, str, str, str, str]
 """A `Connection` is a 5-tuple: protocol, source IP, destination IP, source port, destination port.

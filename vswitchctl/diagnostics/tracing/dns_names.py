@@ -28,7 +28,8 @@ def look_up_here(loop: LoopHandle, request: LookupRequest) -> LookupView:
     from vswitchctl.drivers.dnsmasq.service_lookup import look_up
 
     owner = Owner(request.topology, Section.NETWORKS.id(request.network))
-    services, stored = loop.snapshot().last_pass.desired.services, loop.read_intent().get(request.topology)
+    services = loop.snapshot().last_pass.desired.services
+    stored = loop.read_intent().get(request.topology)
     namespace = next((name for name, spec in services.items() if spec.owner == owner), None)
     if not (name := as_dns_name(request.name)):
         raise UserError(f"'{request.name}' is not a DNS name")
@@ -43,7 +44,8 @@ def resolve_destination(
     loop: LoopHandle, hosts: Hosts, source: Sender, text: str | None, version: int | None
 ) -> str:
     """Return the address that the source gets for a DNS name, or '' if the text is no such name."""
-    name, network = as_dns_name(text), source.topology.networks.get(source.network)
+    name = as_dns_name(text)
+    network = source.topology.networks.get(source.network)
     if not name or not source.is_end or network is None or named_nodes(hosts.names.intent, text or ""):
         return ""
     if network.dhcp is None:
@@ -51,7 +53,8 @@ def resolve_destination(
             f"'{text}' is not a node, and network '{source.network}' has no DNS service to resolve it",
             "give an endpoint or an IP address",
         )
-    host, code = hosts.host_of(source.bridge), ""
+    host = hosts.host_of(source.bridge)
+    code = ""
     for family in [version] if version else [one for one in (4, 6) if source.addresses(one)]:
         request = LookupRequest(
             topology=source.topology.name, network=source.network, name=name, version=family

@@ -307,7 +307,8 @@ def _find_ovs_bridge_behind(topology: Topology, end: str, linux: str) -> tuple[s
     """
     interface = topology.interface(end)
     tree = forwarding(topology, interface.network).tree if interface is not None else frozenset()
-    todo, visited = [linux], {linux}
+    todo = [linux]
+    visited = {linux}
     while todo:
         bridge = todo.pop()
         for link in topology.links:

@@ -104,7 +104,8 @@ def _dropped(view: TraceView, sentence: str) -> TraceView:
 
 def _joined(outward: TraceView, inward: TraceView, router: str) -> TraceView:
     """Return one trace for the way to the host and the way back. The reply is traced as far as the host."""
-    first, second = outward.forth, inward.forth
+    first = outward.forth
+    second = inward.forth
     offset = len(first.hops)
     stages = [
         stage.model_copy(update={"hops": tuple(offset + hop for hop in stage.hops)})

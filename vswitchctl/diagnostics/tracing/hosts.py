@@ -180,7 +180,8 @@ class Hosts:
                 ),
                 "on the remote switch, run: ovs-appctl ofproto/trace BRIDGE ...",
             )
-        topology, host = stored.topology.name, node_host or stored.home
+        topology = stored.topology.name
+        host = node_host or stored.home
         if (topology, host) not in self._known:
             self._known.add((topology, host))
             self._load_host(topology, host)

@@ -71,7 +71,8 @@ _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
 _IPV6_TUPLE_PORTS = re.compile(r"(ct_tuple6\([^)]*)src_port=([^,]*),dst_port=")
 """Open vSwitch 3.1 dumps these two fields with names that its own `ofproto/trace` refuses."""
 
-_ARP_REPLY, _NEIGHBOUR_ADVERTISEMENT = "2", "136"
+_ARP_REPLY = "2"
+_NEIGHBOUR_ADVERTISEMENT = "136"
 """The opcode of RFC 826 and the ICMPv6 type of RFC 4861, as a trace prints them."""
 
 _HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label", "tcp_flags"})
@@ -248,7 +249,8 @@ def is_reply_to_probe(traced: Traced) -> bool:
 
     A gateway learns from the replies of its next hops. A VM addresses the reply to a health check to itself.
     """
-    fields, table = headers(traced.flow), traced.steps[-1].table
+    fields = headers(traced.flow)
+    table = traced.steps[-1].table
     is_reply = fields.get("arp_op") == _ARP_REPLY or fields.get("icmpv6_type") == _NEIGHBOUR_ADVERTISEMENT
     if not is_reply or table in (PORT_SECURITY.id, SOURCE_ADDRESS.id):
         return False
@@ -279,7 +281,8 @@ def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: 
     conntrack on another bridge. This function uses the packet's conntrack zone to correct the name.
     """
     zone = _parse_zone(traced.final) or growth.flow.zone
-    steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
+    steps = list(traced.steps)
+    ingress_bridge = traced.steps[0].bridge
     zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
     if zone_owner is not None:
         end = entity_name(zone_owner[0].entity)
@@ -345,7 +348,8 @@ class PreviousDump:
                 grown_flows.append(
                     DroppingFlow(kind, flow, new_packets, max(seconds, POLL_INTERVAL), total + new_packets)
                 )
-        self.counts[kind], self.at[kind] = counts, now
+        self.counts[kind] = counts
+        self.at[kind] = now
         return grown_flows
 
     def place(self, names: HostNames, growth: DroppingFlow, ports: Callable[[], Ports]) -> Sender | None:

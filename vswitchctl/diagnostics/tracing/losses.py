@@ -86,7 +86,8 @@ class Losses:
         yield from self._at_next_hop(exit_)
 
     def _up_to_step(self, last: int) -> Iterator[Loss]:
-        source, walk = self._source, self._walk
+        source = self._source
+        walk = self._walk
         yield from self._at_port(source.bridge, source.port, -1, source.network, side="src")
         new_nat_steps = {
             translation.step: translation for translation in walk.translations if translation.is_new

@@ -170,7 +170,8 @@ def next_mac(source: Sender, address: str, to: Sender | None) -> str:
 
 def _service_mac(source: Sender, address: str) -> str:
     """Return the MAC address of the DHCP and DNS service if it has this IP address, or else ''."""
-    topology, network = source.topology, source.network
+    topology = source.topology
+    network = source.network
     if address not in addresses_of_service(topology, network):
         return ""
     is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
@@ -179,7 +180,8 @@ def _service_mac(source: Sender, address: str) -> str:
 
 def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     """Return the MAC address of the next hop, which is the destination or the network's gateway."""
-    topology, network = source.topology, source.network
+    topology = source.topology
+    network = source.network
     translated = address and outer_owner(topology, address) is not None
     if translated and network in group_routers_by_outside_network(topology):
         return topology.gateway_mac(network)
@@ -451,7 +453,8 @@ def _entry_mac(source: Sender, to: Sender | None) -> str:
     A routed packet is addressed to the gateway. Any other packet is addressed directly to the destination
     endpoint.
     """
-    topology, network = source.topology, source.network
+    topology = source.topology
+    network = source.network
     if network in group_routers_by_outside_network(topology) and (to is None or to.network != network):
         return topology.gateway_mac(network)
     if to is not None and (to.network == network or network not in router_of(topology)):

@@ -241,7 +241,8 @@ class Walker:
         Real packets will take this path as soon as the switch has learned the MAC address.
         """
         last = len(self._walk.steps) - 1
-        step, fields = self._walk.steps[last], headers(traced.final)
+        step = self._walk.steps[last]
+        fields = headers(traced.final)
         port = self._walk.register(OUT_PORT, last)
         uplink = self._names.behind.get((step.bridge, port))
         if uplink is None or not cookies.is_ours(step.cookie):
@@ -256,7 +257,8 @@ class Walker:
         This is needed while the switch has not yet learned which interface currently holds the address.
         """
         last = len(self._walk.steps) - 1
-        step, fields = self._walk.steps[last], headers(traced.final, registers=True)
+        step = self._walk.steps[last]
+        fields = headers(traced.final, registers=True)
         address = unresolved_address(self._walk, last, fields)
         macs = holder_macs(self._names, self._walk, last, address) if cookies.is_ours(step.cookie) else []
         for mac in macs:
@@ -307,7 +309,8 @@ class Walker:
             end = f"{end}.{output.vid}"
         remote_bridge = self._names.tunnels.get((output.bridge, output.port))
         if remote_bridge is not None and self._cross is not None:
-            end, self._names = remote_bridge, self._cross(remote_bridge)
+            end = remote_bridge
+            self._names = self._cross(remote_bridge)
         fields = headers(traced.final)
         exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
         if self._cross_lan(output, end, fields, exit_):
@@ -335,11 +338,13 @@ class Walker:
         lans = None if spec is None else self._names.lans.get(spec.owner.topology)
         if lans is None or self._cross is None:
             return False
-        mac, has_receiver = fields.get("dl_dst", ""), False
+        mac = fields.get("dl_dst", "")
+        has_receiver = False
         if translators := lans.translators(uplink, output.vid, fields):
             self._untranslated = uplink, exit_, fields
         for bridge, peer_uplink in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
-            self._names, has_receiver = self._cross(bridge), True
+            self._names = self._cross(bridge)
+            has_receiver = True
             uplink_ports = (
                 port for port, end in self._names.behind.items() if port[0] == bridge and end == peer_uplink
             )

@@ -424,7 +424,8 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
         hosts.meet(inner)
         return find_sender(hosts.names, inner)
     version = ip_address(address).version
-    topology, routers = source.topology, router_of(source.topology)
+    topology = source.topology
+    routers = router_of(source.topology)
     networks = [source.network]
     networks += [
         name for name in routers if routers[name] == routers.get(source.network) and name not in networks
@@ -448,7 +449,8 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
     The search covers the networks of the sender's router, except the sender's own network. An endpoint on a
     Linux bridge is represented by that bridge.
     """
-    address, topology = address_of(text), source.topology
+    address = address_of(text)
+    topology = source.topology
     routers = router_of(topology)
     holders = set[str]()
     for network in routers if address else ():

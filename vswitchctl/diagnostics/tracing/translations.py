@@ -95,10 +95,12 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
     if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in PROTOCOLS_WITH_PORTS):
         return None
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
-    source, destination = _address_and_port(fields, "src"), _address_and_port(fields, "dst")
+    source = _address_and_port(fields, "src")
+    destination = _address_and_port(fields, "dst")
     for direction, opposite in (("orig", "reply"), ("reply", "orig")):
         if direction in sides and opposite in sides:
-            forward, reverse = sides[direction], sides[opposite]
+            forward = sides[direction]
+            reverse = sides[opposite]
             if ((forward[0], forward[2]), (forward[1], forward[3])) == (source, destination):
                 for side, before, after in (
                     ("src", source, (reverse[1], reverse[3])),

@@ -124,5 +124,6 @@ def _register_uses(text: str) -> Iterator[tuple[str, int, int]]:
     for value, mask, name in _SET_FIELD.findall(text):
         yield name, int(value, 0), int(mask or _ALL_BITS, 0)
     for value, name, first, last in _LOAD.findall(text):
-        low, high = int(first or 0), int(last or first or 31)
+        low = int(first or 0)
+        high = int(last or first or 31)
         yield name, int(value, 0) << low, (2 << high) - (1 << low)

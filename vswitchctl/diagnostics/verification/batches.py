@@ -38,7 +38,8 @@ def trace_in_batches(
         if not active:
             break
         answers = many([command for _, command in active])
-        running, active = active, []
+        running = active
+        active = []
         for (trace, _), answer in zip(running, answers, strict=True):
             yield from _resume_trace(trace, answer, active, refused)
 

@@ -128,7 +128,8 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
     """
     links = wires(topology)
     parts = NetworkComponents(topology, links)
-    routers, tables = router_of(topology), routing_tables(topology)
+    routers = router_of(topology)
+    tables = routing_tables(topology)
     defaults = {
         f"{name}:{interface}": list(routes)
         for name, node in topology.nodes.items()
@@ -141,7 +142,8 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
     for end, interface in topology.endpoints().items():
         if interface.bypass:
             continue
-        name, network = split_end(end)[0], interface.network
+        name = split_end(end)[0]
+        network = interface.network
         node = topology.nodes[name]
         # The assertion is only for the type checker: every endpoint belongs to an `EndpointNode`.
         assert isinstance(node, EndpointNode)  # noqa: S101
@@ -247,7 +249,9 @@ def find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tupl
         if isinstance(topology.nodes[switch], Bridge):
             bridges[switch] = (switch,)
             continue
-        visited, todo, ovs_bridges = {switch}, [switch], set()
+        visited = {switch}
+        todo = [switch]
+        ovs_bridges = set()
         while todo:
             for neighbour in graph.neighbors(todo.pop()):
                 if isinstance(topology.nodes[neighbour], LinuxBridge) and neighbour not in visited:

@@ -120,7 +120,8 @@ class ExpectedMatrix:
 
         Raise KeyError for an unknown endpoint.
         """
-        a, b = self.class_of[source], self.class_of[to]
+        a = self.class_of[source]
+        b = self.class_of[to]
         if (a, b) not in self._verdicts:
             self._verdicts[a, b] = self._pair(self.endpoints[source], self.endpoints[to])
         return self._verdicts[a, b]
@@ -170,7 +171,8 @@ class ExpectedMatrix:
 
         Raise LookupError if the verdict says that the endpoints have no such addresses.
         """
-        a, b = self.endpoints[source], self.endpoints[to]
+        a = self.endpoints[source]
+        b = self.endpoints[to]
         attempts = list(self._attempts(a, b, traffic))
         return next((one for one in attempts if self._evaluate(a, b, traffic, one).reaches), attempts[0])
 
@@ -204,7 +206,8 @@ class ExpectedMatrix:
         elif not version:
             yield Attempt((0, 0), (0, 0), 0, 0, self.paths.check_layer2(a, b), has_reply=False)
         elif version in a.addresses and version in b.addresses:
-            source, target = (version, a.addresses[version]), (version, b.addresses[version])
+            source = (version, a.addresses[version])
+            target = (version, b.addresses[version])
             source_bits, target_bits = (self._peer_bits[one.end][version] for one in (a, b))
             if version == 4 and self.leaves(a.end, b.end):
                 # The reply needs no route, because it goes to a NAT address in the network of `b`.

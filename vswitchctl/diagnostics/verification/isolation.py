@@ -96,11 +96,13 @@ class Isolation:
     @cached_property
     def _nat_routers(self) -> Mapping[TenantPair, Sequence[str]]:
         """Return the routers through whose outside addresses a tenant reaches another, or replies to it."""
-        matrix, routers = self.implied, router_of(self.stored.topology)
+        matrix = self.implied
+        routers = router_of(self.stored.topology)
         kinds = [index for index, kind in enumerate(matrix.traffic) if kind.way is Way.NAT]
         found = defaultdict[TenantPair, set[str]](set)
         for source, to in permutations(matrix.classes if kinds else (), 2):
-            a, b = source.first, to.first
+            a = source.first
+            b = to.first
             if a.tenant != b.tenant and any(
                 _passes_at_first(matrix.verdicts(a.end, b.end)[kind]) for kind in kinds
             ):

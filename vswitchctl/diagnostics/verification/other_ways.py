@@ -82,7 +82,10 @@ class OtherWays:
         paths: Paths,
         outside: Mapping[str, tuple[str, int]],
     ) -> None:
-        self._topology, self._rulings, self._paths, self._outside = topology, rulings, paths, outside
+        self._topology = topology
+        self._rulings = rulings
+        self._paths = paths
+        self._outside = outside
         self._ways = {kind.way for kind in traffic}
         self._nat_traffic = [kind for kind in traffic if kind.way is Way.NAT]
         self._sources_in: dict[Subnet, dict[int, Address]] = {}
@@ -94,7 +97,8 @@ class OtherWays:
         elif traffic.way is Way.OTHER_ADDRESS:
             yield from self._with_other_addresses(a, b, traffic.version)
         elif a.network == b.network:
-            (source, source_bits), (destination, target_bits) = self._link_local(a), self._link_local(b)
+            (source, source_bits) = self._link_local(a)
+            (destination, target_bits) = self._link_local(b)
             yield Attempt(source, destination, source_bits, target_bits, self._paths.check_layer2(a, b))
 
     def key(self, endpoint: PlacedEndpoint) -> object:
@@ -218,7 +222,8 @@ class OtherWays:
                 if found := floating_target(self._topology, router, text):
                     entrances[found.end].append(_Entrance(network, pool_range(text).first))
             for forward in router.forwards:
-                address, protocol = forward_address(router, forward), PROTOCOL_NUMBERS[forward.protocol]
+                address = forward_address(router, forward)
+                protocol = PROTOCOL_NUMBERS[forward.protocol]
                 for text in forward.to:
                     if address is not None and (found := target(self._topology, router, text)):
                         entrances[found.end].append(

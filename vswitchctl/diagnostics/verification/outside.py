@@ -176,7 +176,8 @@ class _RouterNatPaths:
             packets = self._allowed_packets(forward_target.end, (inner,), inward=True)
             if allowed := next(packets, None):
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
-                service, rule = f"{forward.protocol} {forward.port}", FORWARD_RULE + number
+                service = f"{forward.protocol} {forward.port}"
+                rule = FORWARD_RULE + number
                 path = NatPath(True, forward_target.end, at, self._name, allowed[0], outer, service, rule)
                 peers = (allowed, *packets) if forward.affinity == "client" else ()
                 yield path._replace(clients=tuple(self._similar_addresses(peer) for peer, _ in peers))

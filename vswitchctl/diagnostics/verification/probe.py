@@ -43,7 +43,8 @@ MIN_FRAME = 60
 BROADCAST = b"\xff" * 6
 SOCKET_BUFFER_SIZE = 1 << 20
 
-_NONCE_OFFSET, _NAME_OFFSET = 14, 26
+_NONCE_OFFSET = 14
+_NAME_OFFSET = 26
 """In a probe frame, the nonce and the sender's name begin at these byte offsets."""
 
 TRANSIENT_ERRORS = {
@@ -150,7 +151,8 @@ class _Exchange:
                 self._sockets[end].send(frame.ljust(MIN_FRAME, b"\0"))
 
     def _record_frame(self, end: str, frame: bytes) -> None:
-        nonce, name = frame[_NONCE_OFFSET:_NAME_OFFSET], frame[_NAME_OFFSET:]
+        nonce = frame[_NONCE_OFFSET:_NAME_OFFSET]
+        name = frame[_NAME_OFFSET:]
         if nonce == self._nonce and (sender := name.split(b"\0")[0].decode()) != end:
             self.heard.add((sender, end))
 

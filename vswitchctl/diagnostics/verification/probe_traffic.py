@@ -36,7 +36,8 @@ from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP, UDP
 from vswitchctl.model.topology import Interface, Topology, split_end
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, Traffic, source_ports
 
-IP_FREEBIND, IPV6_FREEBIND = 15, 78
+IP_FREEBIND = 15
+IPV6_FREEBIND = 78
 """These socket options let a socket bind to a newly added IP address immediately.
 
 Without them, binding to a new IPv6 address fails for a few seconds. The values come from linux/in.h and
@@ -249,7 +250,8 @@ class _Exchange:
                 handler(key.fileobj, end, version)
 
     def _send(self, number: int, ask: ProbeRequest) -> None:
-        traffic, data = ask.traffic, _HEADER.pack(_MAGIC, self._nonce, number)
+        traffic = ask.traffic
+        data = _HEADER.pack(_MAGIC, self._nonce, number)
         if traffic.protocol == TCP:
             self._connect(number, ask)
         elif traffic.protocol == UDP:

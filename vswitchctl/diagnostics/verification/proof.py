@@ -149,7 +149,8 @@ class VerifyService:
         matrix = ExpectedMatrix(
             stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
         )
-        sources, targets = select_endpoints(matrix, request.source), select_endpoints(matrix, request.to)
+        sources = select_endpoints(matrix, request.source)
+        targets = select_endpoints(matrix, request.to)
         sample = choose_sample(matrix, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
         proof = _Proof(hosts, switches, stored, matrix)
@@ -400,7 +401,8 @@ class _Proof:
         return sender
 
     def _flood(self, end: str) -> TraceGenerator[bool]:
-        source, host_error = self._locate_endpoint(end), None
+        source = self._locate_endpoint(end)
+        host_error = None
         for packet in build_flooded_frames(source):
             try:
                 yield from self._follow(source, None, packet)
@@ -416,7 +418,8 @@ class _Proof:
         return self._verify_packet(question)
 
     def _verify_packet(self, question: SampledPacket) -> TraceGenerator[bool]:
-        source, to = self._locate_endpoint(question.source), self._locate_endpoint(question.to)
+        source = self._locate_endpoint(question.source)
+        to = self._locate_endpoint(question.to)
         if source.via and source.via == to.via:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
         traffic = self._matrix.traffic[question.traffic]
@@ -426,7 +429,8 @@ class _Proof:
         if traffic.way:
             attempt = self._matrix.attempt(source.end, to.end, traffic)
             self._refuse_untraceable(to, traffic, attempt)
-            packets, one_way = [other_way_packet(source, to, traffic, attempt)], not attempt.has_reply
+            packets = [other_way_packet(source, to, traffic, attempt)]
+            one_way = not attempt.has_reply
         else:
             next_hops = macs(self._matrix, source, to, traffic, verdict)
             packets = [first_packet(traffic, source, to, mac) for mac in next_hops]
@@ -527,7 +531,8 @@ class _Proof:
 
     def _difference(self, question: SampledPacket, outcome: _TraceOutcome) -> DifferenceView:
         matrix = self._matrix
-        source, to = matrix.endpoints[question.source], matrix.endpoints[question.to]
+        source = matrix.endpoints[question.source]
+        to = matrix.endpoints[question.to]
         verdict = matrix.verdicts(question.source, question.to)[question.traffic]
         foreign_step = self._find_foreign_step(outcome)
         by_mirror = not outcome.delivered and outcome.walk.mirror_ports

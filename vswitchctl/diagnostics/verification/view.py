@@ -153,7 +153,8 @@ def decided_by(
     stored: Stored, implied: ExpectedMatrix, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
     """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
-    source, to = implied.endpoints[pair[0]], implied.endpoints[pair[1]]
+    source = implied.endpoints[pair[0]]
+    to = implied.endpoints[pair[1]]
     entity = deciding_entity(verdict, source, to)
     return explain_verdict(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
 

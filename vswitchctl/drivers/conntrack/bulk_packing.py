@@ -51,7 +51,8 @@ def group_by_shape(
     Unsupported connections are skipped and counted. The callback `untold` can reject further connections by
     returning an error message.
     """
-    shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
+    shapes = defaultdict[Shape, list[Connection]](list)
+    untransferable = Counter[str]()
     for connection in connections:
         reason = _unsupported_reason(connection) or untold(connection)
         if reason:
@@ -99,7 +100,9 @@ def _unsupported_reason(connection: Connection) -> str:
 
     The addresses and the protocol are validated, because the data may come from another host.
     """
-    protocol, original, reply = connection.protocol, connection.original, connection.reply
+    protocol = connection.protocol
+    original = connection.original
+    reply = connection.reply
     is_ipv6 = ":" in original.source
     same_family = (
         is_ipv6 is (":" in original.destination) is (":" in reply.source) is (":" in reply.destination)

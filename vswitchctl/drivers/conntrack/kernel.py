@@ -150,7 +150,8 @@ def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
     side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
     port = "low" if shape.protocol in ECHO_REQUEST_TYPES else port
     address_bytes, version = (4, "V4") if shape.version == 4 else (16, "V6")
-    address, number = slot(address_bytes, f"back_{side}"), slot(2, f"back_{port}")
+    address = slot(address_bytes, f"back_{side}")
+    number = slot(2, f"back_{port}")
     return [
         *_attribute(NAT[f"CTA_NAT_{version}_MINIP"], *address),
         *_attribute(NAT[f"CTA_NAT_{version}_MAXIP"], *address),
@@ -168,8 +169,10 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
     For the reply direction, source and destination are swapped.
     """
     address_bytes, family = (4, "CTA_IP_V4") if shape.version == 4 else (16, "CTA_IP_V6")
-    source, destination = slot(address_bytes, "there_source"), slot(address_bytes, "there_destination")
-    low, high = slot(2, "there_low"), slot(2, "there_high")
+    source = slot(address_bytes, "there_source")
+    destination = slot(address_bytes, "there_destination")
+    low = slot(2, "there_low")
+    high = slot(2, "there_high")
     if reply:
         source, destination = destination, source
     addresses = [

@@ -23,7 +23,9 @@ from vswitchctl.drivers.netlink.parse import attributes
 _FAMILY_HEADER_SIZE = 4
 """Each message begins with a struct nfgenmsg. Its first byte is the address family, or 0 for all."""
 
-_ZONE, _TUPLE, _TIMEOUT = CTA["CTA_ZONE"], CTA["CTA_TUPLE_ORIG"], CTA["CTA_TIMEOUT"]
+_ZONE = CTA["CTA_ZONE"]
+_TUPLE = CTA["CTA_TUPLE_ORIG"]
+_TIMEOUT = CTA["CTA_TIMEOUT"]
 
 
 def count_by_zone() -> Counter[int]:

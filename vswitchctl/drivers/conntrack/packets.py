@@ -66,10 +66,8 @@ def _unsupported_nat_reason(connection: Connection) -> str:
 
 
 def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeholders: bool) -> Packets:
-    first, second = (
-        [connection.original for connection in members],
-        [connection.reply for connection in members],
-    )
+    first = [connection.original for connection in members]
+    second = [connection.reply for connection in members]
     needs_renewal = placeholders and shape.protocol == "tcp" and not shape.nat
     if needs_renewal:
         first, second = second, first

@@ -73,8 +73,10 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
     To process a diff of two dumps, pass the added lines as `lines` and the removed lines as `gone`. Raises
     ValueError if a line is invalid.
     """
-    (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
-    previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
+    (old, previously_skipped) = _parse_open_connections(gone)
+    (new, skipped) = _parse_open_connections(lines)
+    previous = set(old)
+    open_keys = {_key(connection) for connection in new} if old else set()
     ended = tuple(connection for connection in old if _key(connection) not in open_keys)
     skipped.subtract(previously_skipped)
     return TransferredConnections(
@@ -101,7 +103,8 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
 
     The second result counts the untransferable connections by reason.
     """
-    connections, skipped = [], Counter[str]()
+    connections = []
+    skipped = Counter[str]()
     for line in lines:
         protocol, original, reply, _, _, mark, labels, state, _, _ = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))

@@ -61,7 +61,8 @@ class Conntrack:
         because Open vSwitch never changes the mark of a data connection (set_mark). Raises Unreachable or
         ApplyError.
         """
-        deleted, marked = [], []
+        deleted = []
+        marked = []
         for connection in connections:
             ended = connection._replace(mark=connection.mark | ENDED)
             keeps_entry = is_open(connection) and can_write(ended)

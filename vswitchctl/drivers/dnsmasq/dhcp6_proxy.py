@@ -36,7 +36,8 @@ MAX_PENDING_REQUESTS: Final = 256
 MAX_REPLY_BYTES: Final = 65535
 WARNING_INTERVAL: Final = 60.0
 
-CLIENT_PORT, SERVER_PORT = 546, 547
+CLIENT_PORT = 546
+SERVER_PORT = 547
 """The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
 DHCP6_MESSAGES: Final = (
@@ -58,7 +59,8 @@ class Dhcp6Proxy:
     """A proxy between DHCPv6 clients and one dnsmasq. It leaves retransmission to the clients."""
 
     def __init__(self, instance: Instance, clients: ClientSockets) -> None:
-        self._instance, self._clients = instance, clients
+        self._instance = instance
+        self._clients = clients
         self._reservations = Reservations(instance.directory)
         self._pending: dict[bytes, tuple[Client, messages.Request, messages.Reserved]] = {}
         self._relay: socket.socket | None = None
@@ -149,7 +151,8 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 
     The UDP checksum includes a pseudo-header (RFC 8200 section 8.1).
     """
-    addresses, length = source + destination, frames.UDP_HEADER + len(message)
+    addresses = source + destination
+    length = frames.UDP_HEADER + len(message)
     udp = struct.pack("!HHH", SERVER_PORT, CLIENT_PORT, length)
     udp += checksum(addresses + struct.pack("!HH", length, socket.IPPROTO_UDP) + udp + message)
     return struct.pack("!IHBB", 6 << 28, length, socket.IPPROTO_UDP, HOP_LIMIT) + addresses + udp + message

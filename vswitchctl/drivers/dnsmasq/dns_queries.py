@@ -33,10 +33,17 @@ WARNING_INTERVAL: Final = 60.0
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 
 _HEADER: Final = struct.Struct("!6H")
-_RESPONSE, _OPCODE, _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x8000, 0x7800, 0x0100, 0x0080
-_AUTHORITATIVE, _TRUNCATED, _CODE = 0x0400, 0x0200, 0x000F
-_MAX_LABEL_BYTES, _MAX_NAME_BYTES = 63, 255
-_CLASS_IN, _TYPE_OPT = 1, 41
+_RESPONSE = 0x8000
+_OPCODE = 0x7800
+_RECURSION_DESIRED = 0x0100
+_RECURSION_AVAILABLE = 0x0080
+_AUTHORITATIVE = 0x0400
+_TRUNCATED = 0x0200
+_CODE = 0x000F
+_MAX_LABEL_BYTES = 63
+_MAX_NAME_BYTES = 255
+_CLASS_IN = 1
+_TYPE_OPT = 41
 
 _META_TYPES: Final = frozenset({0, _TYPE_OPT, *range(128, 255)})
 """The relay refuses these query types, which include TKEY, TSIG, IXFR and AXFR.
@@ -107,7 +114,8 @@ def error_reply(request: bytes, code: int) -> bytes:
 
 def question_name(request: bytes) -> str:
     """Return the name of an acceptable query in lower case, or '' if it is no host name."""
-    labels, rest = [], _first_question(request)
+    labels = []
+    rest = _first_question(request)
     while length := rest[0]:
         labels.append(rest[1 : 1 + length].lower().decode("latin-1"))
         rest = rest[1 + length :]
@@ -116,7 +124,8 @@ def question_name(request: bytes) -> str:
 
 def _first_question(request: bytes) -> bytes:
     """Return the name, type and class of the first question, or b"" if the question is malformed."""
-    body, name_end = request[_HEADER.size :], 0
+    body = request[_HEADER.size :]
+    name_end = 0
     while name_end < min(len(body), _MAX_NAME_BYTES) and body[name_end] <= _MAX_LABEL_BYTES:
         if body[name_end] == 0:
             return body[: name_end + 5] if len(body) >= name_end + 5 else b""
@@ -133,8 +142,10 @@ class QueryLimit:
     """A token bucket for the queries of one network."""
 
     def __init__(self, network: str, clock: Callable[[], float] = time.monotonic) -> None:
-        self._network, self._clock = network, clock
-        self._tokens, self._filled_at = float(MAX_QUERY_BURST), clock()
+        self._network = network
+        self._clock = clock
+        self._tokens = float(MAX_QUERY_BURST)
+        self._filled_at = clock()
         self._next_warning = self._filled_at
 
     def charge(self, reply: bytes) -> None:

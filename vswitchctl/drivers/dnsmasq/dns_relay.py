@@ -62,7 +62,8 @@ class Relay(asyncio.DatagramProtocol):
         self._find_learner = find_learner
         self._limit = limit
         self._resolvers = directory / RESOLVERS
-        self._udp, self._tcp = Resolvers(ask_by_udp), Resolvers(ask_by_tcp)
+        self._udp = Resolvers(ask_by_udp)
+        self._tcp = Resolvers(ask_by_tcp)
         self._namespace = NETNS_DIR / directory.name
         self._identity = _read_namespace_id(self._namespace)
         self._sockets = sockets

@@ -65,7 +65,8 @@ START_TIMEOUT: Final = scaled(20.0)
 SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
     *("dnsmasq.conf", "reservations", "options", "names", "resolvers"),
 )
-NAME_RULES, NAME_PROBLEM = "name-rules", "name-problem"
+NAME_RULES = "name-rules"
+NAME_PROBLEM = "name-problem"
 """The files with the input of the DNS relay, and with the reason why it cannot store learned addresses."""
 
 DEVICE: Final = "eth0"
@@ -419,7 +420,8 @@ def stop_keeper(directory: Path) -> None:
 
 def make_way_for_keeper(directory: Path) -> None:
     """Leave at most one keeper running, for its successor to stop. Hold the directory's lock."""
-    current, former = directory / KEEPER_PIDFILE, directory / FORMER_KEEPER_PIDFILE
+    current = directory / KEEPER_PIDFILE
+    former = directory / FORMER_KEEPER_PIDFILE
     if read_pid(former, KEEPER) is not None:
         stop_by_pidfile(current)  # This one has never taken over.
     elif current.exists():

@@ -137,7 +137,8 @@ class Keeper:
             if not instance.wanted:
                 return None
             if instance.pid is None:
-                name, failure = process_name(instance.owner), ""
+                name = process_name(instance.owner)
+                failure = ""
                 try:
                     instance.start()
                 except (VswitchctlError, OSError) as error:

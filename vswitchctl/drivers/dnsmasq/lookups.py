@@ -13,7 +13,9 @@ from urllib.parse import quote
 
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, Lookup, NameRules, covering_patterns
 
-MAX_PER_NAME, MAX_PER_NETWORK, MIN_PER_NAME = 4096, 16384, 16
+MAX_PER_NAME = 4096
+MAX_PER_NETWORK = 16384
+MIN_PER_NAME = 16
 """Each name of a network's rules has an equal share of answers, so that no name displaces another one."""
 
 REFRESH_SLACK: Final = 60.0

@@ -38,7 +38,9 @@ class NameFlows:
     """The flows of one network on one bridge. The methods block, and raise Unreachable or ApplyError."""
 
     def __init__(self, openflow: OpenFlowDriver, bridge: str, network: str, tag: int) -> None:
-        self._openflow, self._bridge, self._tag = openflow, bridge, tag
+        self._openflow = openflow
+        self._bridge = bridge
+        self._tag = tag
         topology, _, entity = network.partition("/")
         self._cookie = cookie(Owner(topology, EntityId(entity)), LEARNED_RULE)
 
@@ -66,7 +68,8 @@ class NameFlows:
         return template(self._cookie, network=self._tag, name=name_number(pattern), address=int(address))
 
     def _encode(self, expiries: Expiries) -> FlowTable:
-        now, flows = time.monotonic(), {}
+        now = time.monotonic()
+        flows = {}
         for entry, expires in expiries.items():
             if expires > now:
                 key, value = self._flow(*entry)

@@ -36,7 +36,9 @@ class NameLearner:
     """Holds the answers of one network, and keeps their flows on the bridges. It runs in the event loop."""
 
     def __init__(self, directory: Path, network: str, openflow: OpenFlowDriver, rules: NameRules) -> None:
-        self._directory, self._network, self._openflow = directory, network, openflow
+        self._directory = directory
+        self._network = network
+        self._openflow = openflow
         self._journal = Journal(directory, network, rules.tenant)
         self._bridges: dict[str, Instance] = {}
         self._former_bridges: set[str] = set()
@@ -96,7 +98,8 @@ class NameLearner:
 
     async def learn(self, name: str, reply: bytes) -> None:
         """Store the answers of a reply, and return when the switch allows their addresses."""
-        start, names = time.monotonic() + GRACE_PERIOD, self.find_names(name)
+        start = time.monotonic() + GRACE_PERIOD
+        names = self.find_names(name)
         answers = list(read_answers(name, reply))
         self._add(Lookup(one, value, start + min(ttl, MAX_TTL)) for one in names for value, ttl in answers)
         # An earlier reply may have had the same addresses, and may still be waiting for their flows.
@@ -107,7 +110,8 @@ class NameLearner:
                 await asyncio.sleep(REVALIDATION_DELAY)
 
     def _set_rules(self, rules: NameRules, lookups: Iterable[Lookup]) -> None:
-        self.rules, self.is_wanted = rules, True
+        self.rules = rules
+        self.is_wanted = True
         self._closed = ClosedAddresses(rules.closed)
         self._lookups = Lookups(rules, lookups)
         self._save(None)
@@ -149,7 +153,8 @@ class NameLearner:
                 await asyncio.wait_for(self._wake.wait(), max(0.0, next_check - time.monotonic()))
             self._wake.clear()
             self._installing, self._installed = self._installed, asyncio.Event()
-            changed, self._changed = self._changed, set()
+            changed = self._changed
+            self._changed = set()
             if changed:
                 found = {key: self._lookups.get(key) for key in changed}
                 await self._send(

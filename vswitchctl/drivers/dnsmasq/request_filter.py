@@ -29,22 +29,39 @@ from vswitchctl.drivers.netlink.ingress_filter import (
 
 # The following constants are byte offsets of header fields in an Ethernet frame.
 # The offsets are fixed, because the filter drops packets with IP options or extension headers.
-SOURCE_MAC, ETHERTYPE = 6, 12
-IPV4_VERSION, IPV4_FRAGMENT, IPV4_PROTOCOL, IPV4_SOURCE, IPV4_PAYLOAD = 14, 20, 23, 26, 34
-IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_PAYLOAD = 20, 22, 54
-DESTINATION_PORT, UDP_HEADER = 2, 8
+SOURCE_MAC = 6
+ETHERTYPE = 12
+IPV4_VERSION = 14
+IPV4_FRAGMENT = 20
+IPV4_PROTOCOL = 23
+IPV4_SOURCE = 26
+IPV4_PAYLOAD = 34
+IPV6_NEXT_HEADER = 20
+IPV6_SOURCE = 22
+IPV6_PAYLOAD = 54
+DESTINATION_PORT = 2
+UDP_HEADER = 8
 # RFC 2131 section 2 defines the offsets of these DHCP fields.
 HTYPE, CIADDR, GIADDR, CHADDR, COOKIE, OPTIONS = (
     IPV4_PAYLOAD + UDP_HEADER + offset for offset in (1, 12, 24, 28, 236, 240)
 )
 
-ARP, IPV4, IPV6 = 0x0806, 0x0800, 0x86DD
-DNS_PORT, DHCP_PORT = 53, 67
+ARP = 0x0806
+IPV4 = 0x0800
+IPV6 = 0x86DD
+DNS_PORT = 53
+DHCP_PORT = 67
 
 # RFC 2132 defines the magic cookie, the option codes and the message types of DHCP.
 MAGIC_COOKIE: Final = 0x63825363
-PAD, OVERLOAD, MESSAGE_TYPE, END = 0, 52, 53, 255
-DISCOVER, REQUEST, RELEASE, INFORM = 1, 3, 7, 8
+PAD = 0
+OVERLOAD = 52
+MESSAGE_TYPE = 53
+END = 255
+DISCOVER = 1
+REQUEST = 3
+RELEASE = 7
+INFORM = 8
 
 ICMP_ECHO_REQUEST: Final = 8
 ICMPV6_REQUESTS: Final = (128, 133, 135, 136)

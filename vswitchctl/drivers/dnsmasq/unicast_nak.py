@@ -22,7 +22,11 @@ LOG = logging.getLogger(__name__)
 
 # RFC 2131 and RFC 2132 define the DHCP client port and the message and option codes.
 # A DHCP message must be at least 300 bytes long (RFC 1542 section 2.1).
-_CLIENT_PORT, _BOOTREPLY, _NAK, _SERVER_ID, _MIN_MESSAGE_BYTES = 68, 2, 6, 54, 300
+_CLIENT_PORT = 68
+_BOOTREPLY = 2
+_NAK = 6
+_SERVER_ID = 54
+_MIN_MESSAGE_BYTES = 300
 _IPV4_HEADER_BYTES: Final = 20
 _SIOCGIFADDR: Final = 0x8915
 """This ioctl returns the first IPv4 address of a device: netdevice(7)."""

@@ -14,9 +14,15 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
 
-CT_GET, CT_DELETE = 0x101, 0x102
-CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, CTA_ZONE, CTA_TUPLE_IP, CTA_TUPLE_PROTO = 1, 2, 18, 1, 2
-CTA_PROTO_NUM, CTA_PROTO_DST_PORT = 1, 3
+CT_GET = 0x101
+CT_DELETE = 0x102
+CTA_TUPLE_ORIG = 1
+CTA_TUPLE_REPLY = 2
+CTA_ZONE = 18
+CTA_TUPLE_IP = 1
+CTA_TUPLE_PROTO = 2
+CTA_PROTO_NUM = 1
+CTA_PROTO_DST_PORT = 3
 NFGENMSG_SIZE: Final = 4
 
 

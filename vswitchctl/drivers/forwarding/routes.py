@@ -33,18 +33,21 @@ Address = IPv4Address | IPv6Address
 PROTOCOL: Final = 119
 """The protocol number of these routes and proxy entries, by which a routing daemon can import the routes."""
 
-RTMSG, NEXT_HOP, NDMSG = struct.Struct("=8BI"), struct.Struct("=HBBi"), struct.Struct("=BxxxiHBB")
-RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC, RTA_METRICS, RTA_MULTIPATH, RTAX_LOCK, RTAX_MTU = (
-    1,
-    4,
-    5,
-    7,
-    8,
-    9,
-    1,
-    2,
-)
-NDA_DST, NDA_PROTOCOL, NTF_PROXY, NUD_PERMANENT = 1, 12, 0x08, 0x80
+RTMSG = struct.Struct("=8BI")
+NEXT_HOP = struct.Struct("=HBBi")
+NDMSG = struct.Struct("=BxxxiHBB")
+RTA_DST = 1
+RTA_OIF = 4
+RTA_GATEWAY = 5
+RTA_PREFSRC = 7
+RTA_METRICS = 8
+RTA_MULTIPATH = 9
+RTAX_LOCK = 1
+RTAX_MTU = 2
+NDA_DST = 1
+NDA_PROTOCOL = 12
+NTF_PROXY = 0x08
+NUD_PERMANENT = 0x80
 """The structures and constants of linux/rtnetlink.h and linux/neighbour.h."""
 
 FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
@@ -136,7 +139,8 @@ def _read_routes(channel: Channel, family: int) -> Iterator[Route]:
 
 
 def _route_request(kind: int, flags: int, route: Route) -> bytes:
-    family, length = FAMILIES[route.to.version], route.to.prefixlen
+    family = FAMILIES[route.to.version]
+    length = route.to.prefixlen
     body = RTMSG.pack(family, length, 0, 0, RT_TABLE_MAIN, PROTOCOL, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
     body += attribute(RTA_DST, route.to.network_address.packed) + attribute(RTA_GATEWAY, route.via.packed)
     body += attribute(RTA_OIF, _U32.pack(route.ifindex))

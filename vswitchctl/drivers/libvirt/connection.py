@@ -39,7 +39,8 @@ KEEPALIVE_COUNT: Final = 3
 The values are the defaults of virsh.
 """
 
-MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.25, 5.0
+MIN_RETRY_INTERVAL = 0.25
+MAX_RETRY_INTERVAL = 5.0
 """The first and the longest delay in seconds between attempts to connect to libvirt.
 
 The delay doubles after each attempt. Polling is necessary because no event announces a restart of libvirtd.
@@ -166,7 +167,8 @@ class Connection:
                 return
             self._asked.add(uuid)
             self._check_queue.append(uuid)
-            is_asking, self._is_checking = self._is_checking, True
+            is_asking = self._is_checking
+            self._is_checking = True
         if not is_asking:
             threading.Thread(
                 target=self._check_queued_domains, name=f"incoming {self.uri}", daemon=True
@@ -308,16 +310,20 @@ class Connection:
 
     def _work(self) -> None:
         with self._wake:
-            lost, self._lost = self._lost, ""
+            lost = self._lost
+            self._lost = ""
         if lost:
             self._fail(lost)
             return
         if self._connection is None:
             self._connect()
         with self._wake:
-            read_all, dirty, starting = self._all_dirty, self._dirty, self._starting
+            read_all = self._all_dirty
+            dirty = self._dirty
+            starting = self._starting
             self._all_dirty, self._dirty, self._starting = False, set(), False
-            leaving, self._leaving = self._leaving, set()
+            leaving = self._leaving
+            self._leaving = set()
             self._answered, refresh_number = False, self._refreshes
         state = self._mark_paused(leaving)
         has_left = state is not self.told
@@ -385,12 +391,16 @@ class Connection:
         self.attempted.set()
 
     def _disconnect(self) -> None:
-        connection, self._connection = self._connection, None
-        readers, self._readers = self._readers, None
+        connection = self._connection
+        self._connection = None
+        readers = self._readers
+        self._readers = None
         if readers is not None:
             readers.close()
         # A callback keeps its connection open, even after `close`.
-        steps, self._unsubscribers, self._networks = self._unsubscribers, [], None
+        steps = self._unsubscribers
+        self._unsubscribers = []
+        self._networks = None
         for step in () if connection is None else (*steps, connection.close):
             try:
                 step()
@@ -445,7 +455,8 @@ class Connection:
 
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
-        former, listed = self.told.domains.get(uuid), self._listed.get(uuid)
+        former = self.told.domains.get(uuid)
+        listed = self._listed.get(uuid)
         domain = read_domain(connection, self.uri, uuid, former, self._coming, listed)
         # Clear the "incoming migration" state of a domain that is neither starting nor migrating.
         # A failed domain start must be detected here, because libvirt sends no event for it.

@@ -48,7 +48,8 @@ def plan_disk_copies(domain: Any, destination: Callable[[], Any], *, overwrite: 
     """
     copies = []
     for target, path, pool_name in _find_local_disks(domain):
-        pool, volume = _open_pool(destination(), target, path, pool_name), PurePath(path).name
+        pool = _open_pool(destination(), target, path, pool_name)
+        volume = PurePath(path).name
         is_new = volume not in pool.listVolumes()
         if not is_new:
             _check_volume_is_unused(destination(), pool, volume, domain.UUIDString())
@@ -82,7 +83,8 @@ def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
     """Yield (target, path, pool name) for each disk to copy. The pool name is empty for a plain file."""
     connection = domain.connect()
     for disk in xml.read(domain.XMLDesc()).findall("./devices/disk"):
-        source, target = disk.find("source"), disk.findall("target")[0].attrib["dev"]
+        source = disk.find("source")
+        target = disk.findall("target")[0].attrib["dev"]
         is_private = disk.find("readonly") is None and disk.find("shareable") is None
         if source is None or not is_private or disk.get("type") == "network":
             continue

@@ -133,7 +133,9 @@ def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
 
     If the XML specifies no file, the function assumes libvirt's default path.
     """
-    system, loader, nvram = root.find("./os"), root.find("./os/loader"), root.find("./os/nvram")
+    system = root.find("./os")
+    loader = root.find("./os/loader")
+    nvram = root.find("./os/nvram")
     stateless = loader is not None and loader.get("stateless") == "yes"
     uefi = system is not None and system.get("firmware") == "efi"
     if stateless or (nvram is None and not uefi and (loader is None or loader.get("type") != "pflash")):
@@ -192,7 +194,9 @@ def _describe_local_source(source: ET.Element, pools: Pools) -> Iterator[str]:
 
     A block device always counts as local, because the XML does not show whether the device is shared.
     """
-    path, device, pool = source.get("file") or source.get("dir"), source.get("dev"), source.get("pool")
+    path = source.get("file") or source.get("dir")
+    device = source.get("dev")
+    pool = source.get("pool")
     if path and not is_shared(path):
         yield path
     elif device:

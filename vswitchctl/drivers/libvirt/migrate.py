@@ -56,7 +56,9 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
     would be left behind without the user's consent. Raises Unreachable if libvirt cannot end the migration
     after its time limit.
     """
-    name, uuid, running = domain.name(), domain.UUIDString(), bool(domain.isActive())
+    name = domain.name()
+    uuid = domain.UUIDString()
+    running = bool(domain.isActive())
     warning = "" if request.skip_port_check else _check_ports(uri, request, running=running)
     with closing(_Destination(uri)) as destination:
         belongings = find_local_items(domain, destination)

@@ -17,7 +17,8 @@ from vswitchctl.time_scale import scaled
 PROGRESS_SECONDS: Final = 0.25
 """The migration's progress is polled at this interval in seconds, because libvirt has no progress event."""
 
-STALLED_PASSES, STALLED_SECONDS = 5, 10.0
+STALLED_PASSES = 5
+STALLED_SECONDS = 10.0
 """A migration counts as stalled after this many passes, if its first pass ended this many seconds ago."""
 
 MAX_THROTTLE_PERCENT: Final = 99
@@ -41,7 +42,10 @@ class MigrationJob:
     """One migration of a domain to `uri`. Call `run` only once."""
 
     def __init__(self, domain: Any, uri: str, request: MigrationRequest, *, running: bool) -> None:
-        self._domain, self._uri, self._request, self._running = domain, uri, request, running
+        self._domain = domain
+        self._uri = uri
+        self._request = request
+        self._running = running
         self._progress = MigrationProgress(phase="starting")
         self._failure: libvirt.libvirtError | None = None
         self._started_at = time.monotonic()
@@ -81,7 +85,8 @@ class MigrationJob:
         yield self._progress.model_copy(update={"total": self._progress.total or memory})
 
     def _move(self, disks: Sequence[str]) -> None:
-        parameters, flags = _parameters(self._request), _flags(self._request, running=self._running)
+        parameters = _parameters(self._request)
+        flags = _flags(self._request, running=self._running)
         # Without a list of disks, the flag would also copy each disk on shared storage onto itself.
         if disks:
             parameters[libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS] = list(disks)
@@ -155,7 +160,8 @@ class MigrationJob:
 
     def _enforce_time_limit(self) -> None:
         """Abort the migration after its time limit. In post-copy, an abort would lose the VM."""
-        limit, progress = self._request.time_limit, self._progress
+        limit = self._request.time_limit
+        progress = self._progress
         is_late = limit is not None and progress.seconds >= limit
         if is_late and progress.phase != "post-copy" and self._timed_out_at is None and abort(self._domain):
             self._timed_out_at = time.monotonic()

@@ -25,7 +25,9 @@ class NetworkReader:
     """Reads networks in the connection's thread, and calls `on_change` in libvirt's event thread."""
 
     def __init__(self, connection: Any, uri: str, on_change: Callable[[], None]) -> None:
-        self._connection, self._uri, self._on_change = connection, uri, on_change
+        self._connection = connection
+        self._uri = uri
+        self._on_change = on_change
         self._subscription: int | None = None
         self._direct_connection: Any = None
         self._had_network_daemon = False
@@ -40,7 +42,8 @@ class NetworkReader:
         is_broken = self._had_network_daemon
         try:
             self._connection.numOfNetworks()  # This call connects virtqemud to virtnetworkd.
-            is_broken, self._had_network_daemon = False, True
+            is_broken = False
+            self._had_network_daemon = True
             self._subscribe()
             networks = read_networks(self._connection, self._uri)
         except libvirt.libvirtError as error:

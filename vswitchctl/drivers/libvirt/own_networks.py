@@ -94,7 +94,8 @@ def _update_groups(handle: Any, network: ManagedLibvirtNetwork) -> None:
     restarts.
     """
     current_groups = set(xml.network(handle.XMLDesc(0)).portgroups)
-    section, live = libvirt.VIR_NETWORK_SECTION_PORTGROUP, libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
+    section = libvirt.VIR_NETWORK_SECTION_PORTGROUP
+    live = libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
     for name in sorted(current_groups.symmetric_difference(network.portgroups)):
         command = libvirt.VIR_NETWORK_UPDATE_COMMAND_DELETE
         if name not in current_groups:

@@ -90,7 +90,8 @@ def interfaces(text: str) -> Interfaces:
     except Unreadable as error:
         return Interfaces((), f"cannot read the XML from libvirt: {error}")
     nodes = root.findall("./devices/interface")
-    nics, problems = [], []
+    nics = []
+    problems = []
     for number, node in enumerate(nodes[:MAX_INTERFACES], 1):
         mac = _get(node.find("mac"), "address").lower()
         if _MAC.fullmatch(mac):
@@ -127,8 +128,10 @@ def nic_detach_xml(text: str, mac: str) -> str:
 
 
 def _parse_interface(node: ET.Element, mac: str) -> DomainInterface:
-    source, port = node.find("source"), node.find("virtualport")
-    kind, model = _get(node, "type"), _get(node.find("model"), "type")
+    source = node.find("source")
+    port = node.find("virtualport")
+    kind = _get(node, "type")
+    model = _get(node.find("model"), "type")
     return DomainInterface(
         mac=mac,
         type=_effective_type(kind, source, node),
@@ -161,7 +164,8 @@ def _parse_vlans(node: ET.Element | None) -> Iterator[PortVlan]:
     tags = [] if node is None else node.findall("tag")[:MAX_VLANS]
     trunk = len(tags) > 1 or _get(node, "trunk") == "yes"
     for tag in tags:
-        vid, native = _parse_number(_get(tag, "id")), _get(tag, "nativeMode")
+        vid = _parse_number(_get(tag, "id"))
+        native = _get(tag, "nativeMode")
         if 0 < vid < 4095:
             yield PortVlan(vid, not trunk or bool(native), not trunk or native == "untagged")
 
@@ -217,7 +221,8 @@ def network(text: str) -> Network:
 
 def _parse_subnet(node: ET.Element) -> str:
     """Return the subnet of an <ip> element, such as '10.1.0.0/24', or '' if the element is invalid."""
-    address, length = _get(node, "address"), _get(node, "prefix") or _get(node, "netmask")
+    address = _get(node, "address")
+    length = _get(node, "prefix") or _get(node, "netmask")
     try:
         return str(ip_interface(f"{address}/{length}" if length else address).network)
     except ValueError:

@@ -23,7 +23,8 @@ def set_addresses(
     New addresses are added first, because Linux deletes all routes of a device that loses its last address.
     If `routed` is true, the kernel adds a connected route for each subnet.
     """
-    stale, new = present - wanted, wanted - present
+    stale = present - wanted
+    new = wanted - present
     # A device cannot have the same IPv6 address with two prefix lengths.
     # To change the prefix length of an IPv6 address, the old address must be deleted first.
     new_ips = {address.partition("/")[0] for address in new}

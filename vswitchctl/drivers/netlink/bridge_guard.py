@@ -28,9 +28,11 @@ PLUGGED: Final = 0x76000003
 TABLE: Final = "vswitchctl"
 
 # These constants are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
-NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 0x10, 0x11
+NFNL_MSG_BATCH_BEGIN = 0x10
+NFNL_MSG_BATCH_END = 0x11
 NF_DROP = 0
-NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING = 0, 4
+NF_BR_PRE_ROUTING = 0
+NF_BR_POST_ROUTING = 4
 
 _CHANGE_FLAGS: Final = NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND
 

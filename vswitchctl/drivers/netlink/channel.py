@@ -16,7 +16,10 @@ from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.time_scale import scaled
 
-SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK, NETLINK_GET_STRICT_CHK = 270, 10, 11, 12
+SOL_NETLINK = 270
+NETLINK_CAP_ACK = 10
+NETLINK_EXT_ACK = 11
+NETLINK_GET_STRICT_CHK = 12
 """These socket options are described in netlink(7)."""
 
 MAX_BATCH_BYTES = 32768
@@ -110,7 +113,8 @@ class Channel:
         replies: list[OSError | None] = []
         start = 0
         while start < len(requests):
-            size, stop = 0, start
+            size = 0
+            stop = start
             while stop < len(requests) and (stop == start or size + len(requests[stop]) <= MAX_BATCH_BYTES):
                 size += len(requests[stop]) + 3 & ~3
                 stop += 1

@@ -13,10 +13,18 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 # These opcodes are from linux/bpf_common.h and linux/filter.h. A is the accumulator, X is the index register.
-LOAD_WORD, LOAD_HALF, LOAD_BYTE = 0x20, 0x28, 0x30
-LOAD_BYTE_AFTER_X, SET_X, COPY_A_TO_X = 0x50, 0x01, 0x07
-ADD, ADD_X = 0x04, 0x0C
-IF_EQUAL, IF_EQUAL_X, IF_GREATER, IF_ANY_BIT = 0x15, 0x1D, 0x25, 0x45
+LOAD_WORD = 0x20
+LOAD_HALF = 0x28
+LOAD_BYTE = 0x30
+LOAD_BYTE_AFTER_X = 0x50
+SET_X = 0x01
+COPY_A_TO_X = 0x07
+ADD = 0x04
+ADD_X = 0x0C
+IF_EQUAL = 0x15
+IF_EQUAL_X = 0x1D
+IF_GREATER = 0x25
+IF_ANY_BIT = 0x45
 RETURN = 0x06
 
 PACKET_TYPE: Final = 0xFFFFF004

@@ -50,7 +50,8 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
     """
     indexes = {name: _find_index(channel, name) for name in names}
     # A host can have thousands of links and addresses, so these dumps use vswitchctl's own fast parser.
-    links, vlans = {}, {}
+    links = {}
+    vlans = {}
     for body in channel.dump(rtnl.RTM_GETLINK):
         link = parse_link(body)
         links[link.index] = link

@@ -40,7 +40,9 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
+DIRECTORY = "/run/netns"
+MOUNTS = "/mounts"
+WAKE = "/wake"
 """The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe.
 
 All other event sources are named after network namespaces. The slash prevents name collisions, because a
@@ -100,7 +102,8 @@ class NetlinkDriver:
         kernel.prepare_netns_dir()
         self._directory = kernel.Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-        self._mounts, self._mounts_read = Mounts(), Mounts()
+        self._mounts = Mounts()
+        self._mounts_read = Mounts()
         self._watch.add(self._directory, DIRECTORY)
         self._watch.add(self._mounts, MOUNTS, URGENT)
         self._watch.add(self._wake_read, WAKE)
@@ -259,7 +262,8 @@ class NetlinkDriver:
                     return
                 self._drain_wake_pipe()
                 self._consume_events(ready)
-                must_notify, self._news = self._news, False
+                must_notify = self._news
+                self._news = False
             if must_notify:
                 self._on_change()
 
@@ -417,9 +421,11 @@ class NetlinkDriver:
         self._host.contents.pop(name, None)
 
     def _refresh(self) -> None:
-        dirty, self._dirty = self._dirty | ({ROOT} if self._outdated else set()), set()
+        dirty = self._dirty | ({ROOT} if self._outdated else set())
+        self._dirty = set()
         self._outdated = False
-        links, self._dirty_links = self._dirty_links, set()
+        links = self._dirty_links
+        self._dirty_links = set()
         try:
             if DIRECTORY in dirty:
                 dirty |= self._find_namespaces()

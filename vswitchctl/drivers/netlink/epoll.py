@@ -6,7 +6,8 @@ import os
 import select
 from typing import Protocol
 
-READABLE, URGENT = select.EPOLLIN, select.EPOLLPRI
+READABLE = select.EPOLLIN
+URGENT = select.EPOLLPRI
 """epoll reports READABLE if a socket has data, and URGENT if the mount table has changed (proc(5))."""
 
 

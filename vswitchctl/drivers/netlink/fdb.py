@@ -39,7 +39,8 @@ def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]
         _, index, state, _, _ = _NEIGHBOUR.unpack_from(entry)
         # Permanent entries are the addresses of the devices themselves, and every device has several.
         fields = {} if state & NUD_PERMANENT else attributes(entry, _NEIGHBOUR.size)
-        master, mac = fields.get(_NDA["NDA_MASTER"]), fields.get(_NDA["NDA_LLADDR"])
+        master = fields.get(_NDA["NDA_MASTER"])
+        mac = fields.get(_NDA["NDA_LLADDR"])
         if master and mac:
             with suppress(OSError):  # The device has just been deleted.
                 port, bridge = map(socket.if_indextoname, (index, int.from_bytes(master, sys.byteorder)))

@@ -34,7 +34,9 @@ from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import ROOT, HostPortSpec
 
-RT_SCOPE_HOST, RT_TABLE_LOCAL, RTNH_F_ONLINK = 254, 255, 4
+RT_SCOPE_HOST = 254
+RT_TABLE_LOCAL = 255
+RTNH_F_ONLINK = 4
 RTA_EXPIRES: Final = 23
 """These routing constants are defined in linux/rtnetlink.h."""
 
@@ -64,7 +66,8 @@ def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
     interface also gets the NIC's MAC address.
     """
     for change in changes:
-        device, port = work.host.link(ROOT, str(change.key)), work.host.link(ROOT, change.desired.port)
+        device = work.host.link(ROOT, str(change.key))
+        port = work.host.link(ROOT, change.desired.port)
         if device is None or port is None:
             missing = change.key if device is None else change.desired.port
             work.fail(change, f"device '{missing}' does not exist yet")
@@ -127,7 +130,8 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
         if address["index"] == source.index and address["scope"] != RT_SCOPE_HOST
     ]
     routes = sorted(_select_routes(channel.dump(rtnl.RTM_GETROUTE), source.index), key=_has_gateway)
-    added, deleted = Batch(), Batch()
+    added = Batch()
+    deleted = Batch()
     for address in addresses:
         added.add(change, _copy_address(address, source, target), part="an address of the host")
     for body in routes:

@@ -180,9 +180,11 @@ class HostFilters:
         self, wrong: Sequence[NeededFilter], lacking: set[int], errors: Mapping[int, OSError]
     ) -> Repair:
         """Read the tc filters again after a repair, and report the added filters and the failures."""
-        added, failed = list[DeviceProtection](), list[DeviceProtection]()
+        added = list[DeviceProtection]()
+        failed = list[DeviceProtection]()
         for need in wrong:
-            index, error = need.link.index, errors.get(need.link.index)
+            index = need.link.index
+            error = errors.get(need.link.index)
             if need.owner is None or (error is not None and error.errno == errno.ENODEV):
                 continue
             problem, exposed = _diagnose_filters(need, self._filters(index))

@@ -70,7 +70,8 @@ def _state(flags: int) -> LinkState:
 def _parse_interface(
     link: Any, links: Sequence[Any], addresses: Sequence[Any], names: Mapping[int | None, str]
 ) -> HostInterface:
-    index, kind = link["index"], _kind(link)
+    index = link["index"]
+    kind = _kind(link)
     own_addresses = [address for address in addresses if address["index"] == index]
     return HostInterface(
         name=names[index],

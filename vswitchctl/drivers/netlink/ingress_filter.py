@@ -28,22 +28,37 @@ from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H
 from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses, Redirect
 
-PRIORITY, HANDLE = 1, 0x76
+PRIORITY = 1
+HANDLE = 0x76
 """The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle."""
 
-QDISC_HANDLE, INGRESS_HOOK, EGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
+QDISC_HANDLE = 0xFFFF0000
+INGRESS_HOOK = 0xFFFFFFF2
+EGRESS_HOOK = 0xFFFFFFF3
 """The tc handles of the clsact qdisc and of its ingress and egress hooks (linux/pkt_sched.h).
 
 The handle of the ingress hook also works with an `ingress` qdisc.
 """
 
-TCA_KIND, TCA_OPTIONS, TCA_CHAIN = 1, 2, 11
-TCA_BPF_ACT, TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 1, 4, 5, 8, 1
-TCA_ACT_KIND, TCA_ACT_OPTIONS, FIRST_ACTION = 1, 2, 1
-TC_ACT_OK, TC_ACT_SHOT, TC_ACT_STOLEN, TC_ACT_UNSPEC = 0, 2, 4, 0xFFFFFFFF
+TCA_KIND = 1
+TCA_OPTIONS = 2
+TCA_CHAIN = 11
+TCA_BPF_ACT = 1
+TCA_BPF_OPS_LEN = 4
+TCA_BPF_OPS = 5
+TCA_BPF_FLAGS = 8
+TCA_BPF_FLAG_ACT_DIRECT = 1
+TCA_ACT_KIND = 1
+TCA_ACT_OPTIONS = 2
+FIRST_ACTION = 1
+TC_ACT_OK = 0
+TC_ACT_SHOT = 2
+TC_ACT_STOLEN = 4
+TC_ACT_UNSPEC = 0xFFFFFFFF
 """The tc attribute types and action codes from linux/rtnetlink.h and linux/pkt_cls.h."""
 
-TCA_MIRRED_PARMS, TCA_EGRESS_REDIR = 2, 1
+TCA_MIRRED_PARMS = 2
+TCA_EGRESS_REDIR = 1
 MIRRED: Final = struct.Struct("=8xi8xiI")
 """The verdict, the kind of action and the ifindex in `struct tc_mirred` of linux/tc_act/tc_mirred.h."""
 

@@ -36,16 +36,25 @@ The limit leaves enough room for vswitchctl's ownership tag. That tag consists o
 MNT_DETACH = 2
 """This flag requests a lazy unmount, as described in umount2(2)."""
 
-IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x40, 0x80, 0x100, 0x200
-IN_NONBLOCK, IN_CLOEXEC = os.O_NONBLOCK, os.O_CLOEXEC
+IN_MOVED_FROM = 0x40
+IN_MOVED_TO = 0x80
+IN_CREATE = 0x100
+IN_DELETE = 0x200
+IN_NONBLOCK = os.O_NONBLOCK
+IN_CLOEXEC = os.O_CLOEXEC
 """These flags are described in inotify(7)."""
 
-SIOCGIFINDEX, SIOCETHTOOL = 0x8933, 0x8946
-ETHTOOL_GTXCSUM, ETHTOOL_STXCSUM = 0x16, 0x17
+SIOCGIFINDEX = 0x8933
+SIOCETHTOOL = 0x8946
+ETHTOOL_GTXCSUM = 0x16
+ETHTOOL_STXCSUM = 0x17
 """These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h."""
 
-TUNSETIFF, TUNSETPERSIST, TUNSETOWNER = 0x400454CA, 0x400454CB, 0x400454CC
-IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
+TUNSETIFF = 0x400454CA
+TUNSETPERSIST = 0x400454CB
+TUNSETOWNER = 0x400454CC
+IFF_TUN = 0x0001
+IFF_NO_PI = 0x1000
 """These ioctl numbers and flags are defined in linux/if_tun.h."""
 
 FORWARDING = (

@@ -130,7 +130,8 @@ def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
 def _tap_need(
     root: Contents, link: Link, foreign: ForeignDevices, has_filter: Callable[[int], bool]
 ) -> NeededFilter:
-    owner, bridge = link.marked, _linux_bridge_of(root, link)
+    owner = link.marked
+    bridge = _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
         return NeededFilter(link, owner, None)
     # vswitchctl puts the TAP devices that it attaches to Open vSwitch in the interface group PLUGGED.

@@ -22,7 +22,8 @@ NFPROTO_IPV4: Final = 2
 NFPROTO_BRIDGE: Final = 7
 """These families of tables are from linux/netfilter.h."""
 
-NFGENMSG_SIZE, NFTA_GEN_ID = 4, 1
+NFGENMSG_SIZE = 4
+NFTA_GEN_ID = 1
 """From linux/netfilter/nfnetlink.h and nf_tables.h."""
 
 

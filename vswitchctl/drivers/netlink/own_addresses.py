@@ -16,12 +16,23 @@ from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
 from vswitchctl.drivers.netlink.ingress_filter import TC_ACT_SHOT, TC_ACT_UNSPEC
 
 # These offsets count from the start of the Ethernet header (RFC 791 and RFC 8200).
-ETHER_TYPE, IPV4_DESTINATION, IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_DESTINATION = 12, 30, 20, 22, 38
-IPV6_PAYLOAD_LENGTH, ICMPV6_TYPE = 18, 54
+ETHER_TYPE = 12
+IPV4_DESTINATION = 30
+IPV6_NEXT_HEADER = 20
+IPV6_SOURCE = 22
+IPV6_DESTINATION = 38
+IPV6_PAYLOAD_LENGTH = 18
+ICMPV6_TYPE = 54
 
-ARP, IPV4, IPV6, ICMPV6 = 0x0806, 0x0800, 0x86DD, 58
-NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT = 135, 136
-LINK_LOCAL_FIRST, LINK_LOCAL_LAST, LINK_MULTICAST = 0xFE80, 0xFEBF, 0xFF02
+ARP = 0x0806
+IPV4 = 0x0800
+IPV6 = 0x86DD
+ICMPV6 = 58
+NEIGHBOUR_SOLICITATION = 135
+NEIGHBOUR_ADVERTISEMENT = 136
+LINK_LOCAL_FIRST = 0xFE80
+LINK_LOCAL_LAST = 0xFEBF
+LINK_MULTICAST = 0xFF02
 
 
 def own_addresses_program(addresses: Iterable[str]) -> bytes:
@@ -70,10 +81,8 @@ def own_addresses_program(addresses: Iterable[str]) -> bytes:
 def _accept(offset: int, addresses: Iterable[IPv4Address | IPv6Address], label: str = "") -> Iterator[Line]:
     """Yield the instructions that accept a packet if it has one of the addresses at the offset."""
     for address in addresses:
-        words, next_address = (
-            [word for (word,) in struct.iter_unpack("!I", address.packed)],
-            f"not {address} {label}",
-        )
+        words = [word for (word,) in struct.iter_unpack("!I", address.packed)]
+        next_address = f"not {address} {label}"
         for number, word in enumerate(words, 1):
             yield Instruction(bpf.LOAD_WORD, offset + 4 * (number - 1))
             yield Instruction(bpf.IF_EQUAL, word, "accept" if number == len(words) else "", next_address)

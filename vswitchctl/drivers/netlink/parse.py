@@ -51,7 +51,9 @@ from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, p
 CREATED_KINDS = ("veth", "bridge")
 """The driver creates devices of these kinds."""
 
-IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PERSIST = 1, 3, 6
+IFLA_TUN_OWNER = 1
+IFLA_TUN_TYPE = 3
+IFLA_TUN_PERSIST = 6
 """These attributes are defined in linux/if_link.h since Linux 4.16."""
 
 TAP = "tun"

@@ -97,7 +97,8 @@ def _find_reusable_pair(
     Both interfaces must have the desired name and namespace. At least one interface must carry the expected
     ownership tag in its alias.
     """
-    a, b = _find_existing_device(host, spec.a), _find_existing_device(host, spec.b)
+    a = _find_existing_device(host, spec.a)
+    b = _find_existing_device(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):
         return None
     return (a, b) if a in marked or b in marked else None

@@ -91,9 +91,12 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
     and therefore without routes. For any other device it returns None, and the caller must reload the whole
     namespace.
     """
-    by_index, unchecksummed, but_taps = dict(before.by_index), set(before.unchecksummed), before.but_taps
+    by_index = dict(before.by_index)
+    unchecksummed = set(before.unchecksummed)
+    but_taps = before.but_taps
     for index in indexes:
-        former, link = by_index.pop(index, None), _read_link(channel, index)
+        former = by_index.pop(index, None)
+        link = _read_link(channel, index)
         for device in filter(None, (former, link)):
             if device.kind == "veth" and not (device.is_host_side or index in before.everyones):
                 but_taps = object()
@@ -299,14 +302,13 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
 
     A device without addresses is skipped if it is a TAP device or was created by vswitchctl.
     """
-    empty, peers = frozenset[str](), _peers(root)
+    empty = frozenset[str]()
+    peers = _peers(root)
     for link in root.links.values():
         addresses = root.everyones.get(link.index, empty)
         if addresses or (link.owner is None and link.kind != TAP):
-            own_addresses, peer_names = (
-                root.given.get(link.index, empty),
-                frozenset(peers.get(link.index, empty)),
-            )
+            own_addresses = root.given.get(link.index, empty)
+            peer_names = frozenset(peers.get(link.index, empty))
             yield (
                 link.name,
                 Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, own_addresses, peer_names),

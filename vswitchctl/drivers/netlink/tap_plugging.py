@@ -47,7 +47,8 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
     _leave_detours(work, [change for change in changes if _changes_owner(change)])
     _add_tap_filters(work, changes)
     for change in changes:
-        name, spec = str(change.key), change.desired
+        name = str(change.key)
+        spec = change.desired
         link = _find_tap(work, name)
         if link is None:
             continue
@@ -77,7 +78,8 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     The move fails while the device is still an Open vSwitch port (do_set_master in net/core/rtnetlink.c). To
     allow a retry, the bridge's name stays saved in the device's interface alias until the move succeeds.
     """
-    batch, marked = Batch(), list[Change]()
+    batch = Batch()
+    marked = list[Change]()
     _leave_detours(work, [change for change in changes if _is_marked_for(work, change)])
     for change in changes:
         name = str(change.key)
@@ -131,7 +133,8 @@ def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
     If a device is already up and unattached, its filter is postponed. The device may be about to join the
     Open vSwitch kernel datapath, which needs no filter.
     """
-    root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
+    root = work.host.contents[ROOT]
+    filters = dict[int, HostFilter]()
     for change in changes:
         link = _find_tap(work, str(change.key))
         if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):

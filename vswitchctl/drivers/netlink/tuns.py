@@ -30,7 +30,8 @@ def must_recreate(observed: TunSpec, wanted: TunSpec) -> bool:
 def configure_tuns(work: Work, changes: Sequence[Change]) -> None:
     """Create or update the TUN device of each namespace in `changes`."""
     for change in changes:
-        namespace, spec = str(change.key), change.desired
+        namespace = str(change.key)
+        spec = change.desired
         if namespace not in work.host.channels:
             work.fail(
                 change,

@@ -39,7 +39,8 @@ detection (addrconf_dad_work in net/ipv6/addrconf.c).
 
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     """Configure the IP addresses and routes of the devices that carry tunnel traffic."""
-    batch, root = Batch(), work.host.contents[ROOT]
+    batch = Batch()
+    root = work.host.contents[ROOT]
     # For each bridge that carries tunnels, store its ifindex and its previous IP addresses.
     bridges: dict[object, tuple[int, frozenset[str]]] = {}
     for change in changes:
@@ -53,7 +54,8 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         device, *bridge_indexes = [
             link.index for name in names if (link := work.host.link(ROOT, name)) is not None
         ]
-        present, marked = root.everyones.get(device, frozenset()), root.given.get(device, frozenset())
+        present = root.everyones.get(device, frozenset())
+        marked = root.given.get(device, frozenset())
         set_addresses(change, device, spec.on_device - (present - marked), marked, batch)
         for index in bridge_indexes:
             present = root.everyones.get(index, frozenset())
@@ -89,7 +91,8 @@ def _delete_local_route(work: Work, change: Change, index: int, address: str, pa
 
     The kernel may not have added the route yet, so retry for up to `patience` seconds.
     """
-    request, deadline = _local_route_deletion(index, address), time.monotonic() + patience
+    request = _local_route_deletion(index, address)
+    deadline = time.monotonic() + patience
     while (error := work.host.channels[ROOT].run([request])[0]) is not None:
         if error.errno != errno.ESRCH:
             reason = (

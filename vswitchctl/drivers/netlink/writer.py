@@ -151,7 +151,8 @@ class Writer(Work):
         return placement
 
     def _linux_bridges(self, changes: Sequence[Change]) -> None:
-        creations, batch = Batch(), Batch()
+        creations = Batch()
+        batch = Batch()
         for change in self.good(changes):
             if id(change) not in self._placement.bridges:
                 creations.add(change, message.new_bridge(str(change.key), change.desired.mtu))

@@ -43,7 +43,9 @@ _MAX_XID = 0x7FFFFFFF
 
 _MONITOR_ID = 1
 
-_ABBREVIATED, _PAUSED, _RESUMED = 4, 5, 6
+_ABBREVIATED = 4
+_PAUSED = 5
+_RESUMED = 6
 """The codes of three flow monitor events (ofp_flow_update_event, OpenFlow 1.4.1 section 7.3.5.17).
 
 ABBREVIATED reports a flow change that the daemon made itself. PAUSED means that the switch has stopped
@@ -128,7 +130,8 @@ class Channel:
         xids = self.reserve(4)
         self._limit_xids = (xids[0], xids[1])
         # Adding the meter fails if it already exists, so always send a modify request as well.
-        add_meter, modify_meter = limit(xids[0], modify=False), limit(xids[1], modify=True)
+        add_meter = limit(xids[0], modify=False)
+        modify_meter = limit(xids[1], modify=True)
         self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
 
     def send_packet(self, packet_out: bytes) -> None:

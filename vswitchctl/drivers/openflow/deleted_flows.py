@@ -42,7 +42,8 @@ class DeletedFlowCounts:
     def add(self, bridge: str, flows: Iterable[CountedFlow]) -> None:
         """Add the final counters of deleted flows to the totals of their bridge."""
         with self._lock:
-            counts, previous_counts = self._bridges[bridge], dict(self._bridges[bridge])
+            counts = self._bridges[bridge]
+            previous_counts = dict(self._bridges[bridge])
             for flow in flows:
                 packets, byte_count = counts.get(cookie(flow.value), (0, 0))
                 counts[cookie(flow.value)] = packets + flow.packets, byte_count + flow.octets

@@ -143,7 +143,8 @@ def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float
 
     To save time, the caller parses replies during the pauses.
     """
-    pause_end, pending_bodies = 0.0, deque[bytes]()
+    pause_end = 0.0
+    pending_bodies = deque[bytes]()
     for xid, portion in zip(channel.reserve(len(wanted)), wanted, strict=True):
         while pending_bodies and time.monotonic() < pause_end:
             yield pending_bodies.popleft()

@@ -48,7 +48,8 @@ class RemoteTransports:
         """Return a TCP or TLS socket that is connected to the bridge. Raises OSError."""
         if bridge not in self.sessions:
             raise ConnectionAbortedError("the bridge is no longer declared in a topology")
-        address, identity = parse_server_address(self.sessions[bridge]), Identity(self._directory)
+        address = parse_server_address(self.sessions[bridge])
+        identity = Identity(self._directory)
         raw = socket.create_connection((str(address.address), address.port), CONNECT_TIMEOUT)
         try:
             _enable_keepalive(raw)

@@ -58,7 +58,8 @@ class NamedPorts:
             if bridge not in self._port_numbers:
                 ports = self._openflow.ports(bridge)
                 with self._lock:
-                    self._port_numbers[bridge], self._observed = ports, None
+                    self._port_numbers[bridge] = ports
+                    self._observed = None
         with self._lock:
             if self._observed is None:
                 self._observed = self._look()
@@ -161,7 +162,8 @@ class NamedPorts:
 
         The caller must hold `self._lock`.
         """
-        bridges, ports = dict(self._used.bridges), dict(self._used.ports)
+        bridges = dict(self._used.bridges)
+        ports = dict(self._used.ports)
         ofports = {
             PortKey(bridge, name): number
             for bridge, numbers in self._port_numbers.items()

@@ -119,7 +119,8 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
         offset = 0
         while offset < len(body):
             length, match = _read_lengths(body, offset)
-            record, stop = _record_format(length, match), _run_end(body, offset, length)
+            record = _record_format(length, match)
+            stop = _run_end(body, offset, length)
             flows: Iterable[tuple[bytes, ...]] = (
                 (record.unpack_from(body, offset),)
                 if stop == offset + length
@@ -131,20 +132,23 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                 elif cookie[6:] == _LEARNED_COOKIE_SUFFIX:
                     learned += 1
                 else:
-                    key, value = table + priority + fields, cookie + rest + instructions
+                    key = table + priority + fields
+                    value = cookie + rest + instructions
                     if missing.pop(key, None) != value:
                         owned[key] = value
             offset = stop
     if sent:
         # Replace the dict `missing`, because a dict does not free memory when items are removed.
-        absent, missing = list(missing), {}
+        absent = list(missing)
+        missing = {}
         owned = sent | owned
         for key in absent:
             del owned[key]
     return ObservedFlows(owned, foreign, learned)
 
 
-_OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
+_OWN_COOKIE_PREFIX = MAGIC >> 56
+_LEARNED_COOKIE_SUFFIX = LEARNED_RULE.to_bytes(2, "big")
 """The cookie prefix of vswitchctl's flows, and the cookie suffix of flows created by `learn`."""
 
 

@@ -54,7 +54,8 @@ The limit is needed because os-ken keeps all handshake data in memory. A switch 
 5 MB.
 """
 
-ECHO_INTERVAL, MAX_UNANSWERED_ECHOES = scaled(2.0), 10
+ECHO_INTERVAL = scaled(2.0)
+MAX_UNANSWERED_ECHOES = 10
 """The seconds between OpenFlow echo requests, and the number of requests that may go unanswered.
 
 If a remote switch misses more requests, the daemon closes the session. The limit is high because installing
@@ -93,7 +94,8 @@ class BufferedUnixSocket:
         """Return up to `size` received bytes. Only one thread may call this method. Raises OSError."""
         if self._start == self._end:
             self._start, self._end = 0, self._sock.recv_into(self._buffer)
-        start, self._start = self._start, min(self._start + size, self._end)
+        start = self._start
+        self._start = min(self._start + size, self._end)
         return bytes(self._buffer[start : self._start])
 
     def settimeout(self, seconds: float) -> None:

@@ -34,7 +34,8 @@ from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
-_ADD, _DELETE_STRICT = 0, 4
+_ADD = 0
+_DELETE_STRICT = 4
 """The OpenFlow commands that add and delete a flow (ofp_flow_mod_command).
 
 To change a flow, the driver overwrites it with an add command. The modify command is unsuitable, because it
@@ -144,7 +145,8 @@ class _FlowMod:
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
-        match, instructions = key_length - 3, max(0, value_length - 14)
+        match = key_length - 3
+        instructions = max(0, value_length - 14)
         instructions_at = _MATCH_OFFSET + (match + 4 + 7) // 8 * 8
         self.size = instructions_at + instructions
         self._adds = value_length > 0
@@ -196,15 +198,18 @@ def _encode_xids(first: int, count: int) -> bytes:
 
 
 def _fill_columns(buffer: bytearray, source: bytes, count: int, span: _Span) -> None:
-    size, step = len(buffer) // count, len(source) // count
+    size = len(buffer) // count
+    step = len(source) // count
     for offset in range(span.length):
         buffer[span.to + offset :: size] = source[span.start + offset :: step]
 
 
 def _fill_each(buffer: bytearray, source: bytes, count: int, span: _Span) -> None:
-    size, step = len(buffer) // count, len(source) // count
+    size = len(buffer) // count
+    step = len(source) // count
     for number in range(count):
-        to, start = number * size + span.to, number * step + span.start
+        to = number * size + span.to
+        start = number * step + span.start
         buffer[to : to + span.length] = source[start : start + span.length]
 
 
@@ -255,7 +260,8 @@ def program(
     failures: list[FlowFailure] = []
     if blank:
         fill = _InitialFill(channel, mods, len(add) + len(remove))
-        failures, mods = fill.run(timeout, progress), fill.last
+        failures = fill.run(timeout, progress)
+        mods = fill.last
     sendable, too_long = _split_sendable(mods)
     failures += too_long + _commit_with_retries(channel, sendable, timeout)
     progress(len(sendable) + len(too_long))
@@ -364,7 +370,8 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
     for start in range(0, len(mods), FLOWS_PER_BUNDLE):
         part = mods[start : start + FLOWS_PER_BUNDLE]
         xids = channel.reserve(len(part) + 3)
-        bundle, last_xid = xids[0], xids[-1]
+        bundle = xids[0]
+        last_xid = xids[-1]
         channel.send([bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)])
         channel.send(flow_mods(part, xids[1], bundle))
         channel.send([bundle_control(xids[-2], bundle, Bundle.DISCARD_REQUEST) + barrier(last_xid)])
@@ -380,7 +387,10 @@ def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[
     in a single write to avoid thread switches.
     """
     xids = channel.reserve(len(mods) + 3)
-    bundle, first_xid, commit_xid, last_xid = xids[0], xids[1], xids[-2], xids[-1]
+    bundle = xids[0]
+    first_xid = xids[1]
+    commit_xid = xids[-2]
+    last_xid = xids[-1]
     stream: Iterator[bytes | bytearray] = chain(
         [bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)],
         flow_mods(mods, first_xid, bundle),

@@ -31,7 +31,8 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-MIN_RECONNECT_INTERVAL, MAX_RECONNECT_INTERVAL = 0.05, 2.0
+MIN_RECONNECT_INTERVAL = 0.05
+MAX_RECONNECT_INTERVAL = 2.0
 """The initial and maximum reconnect delays in seconds. The delay doubles after each failure."""
 
 CONNECT_TIMEOUT = scaled(2.0)

@@ -61,7 +61,8 @@ A buffer of this size fits into the CPU cache. Much smaller buffers would quickl
 which holds only 16 buffers.
 """
 
-_NXT_CT_FLUSH_ZONE, _NXPIF_NXT_PACKET_IN2 = 29, 2
+_NXT_CT_FLUSH_ZONE = 29
+_NXPIF_NXT_PACKET_IN2 = 2
 """These constants from nicira-ext.h of Open vSwitch are missing in os-ken."""
 
 _PROTOCOL = ProtocolDesc(VERSION)
@@ -180,7 +181,8 @@ class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
 def set_meter(xid: int, meter_id: int, value: MeterValue, *, exists: bool) -> bytes:
     """Add a meter, or modify the meter if it exists."""
     command = ofp.OFPMC_MODIFY if exists else ofp.OFPMC_ADD
-    flags, bands = int.from_bytes(value[:2]), [_EncodedBands(value[2:])]
+    flags = int.from_bytes(value[:2])
+    bands = [_EncodedBands(value[2:])]
     return _serialize(xid, parser.OFPMeterMod(_PROTOCOL, command, flags, meter_id, bands))
 
 

@@ -26,7 +26,8 @@ class RowIndex:
     """
 
     def __init__(self, txn: Any, tables: Any, snapshot: Snapshot, changes: Sequence[Change]) -> None:
-        self._txn, self._tables = txn, tables
+        self._txn = txn
+        self._tables = tables
         self.root = root_row(tables)
         self.bridges = dict(snapshot.bridges)
         self.ports = dict(snapshot.ports)
@@ -76,7 +77,8 @@ class IndexRowsCommand(Command):
         self, api: DatabaseApi, read_snapshot: Callable[[], Snapshot], changes: Sequence[Change]
     ) -> None:
         super().__init__(api)
-        self._read_snapshot, self._changes = read_snapshot, changes
+        self._read_snapshot = read_snapshot
+        self._changes = changes
 
     def run_idl(self, txn: Any) -> None:
         self.result = RowIndex(txn, self.api.tables, self._read_snapshot(), self._changes)
@@ -93,7 +95,8 @@ class ChangeCommand(Command):
 
     def __init__(self, index: IndexRowsCommand, change: Change) -> None:
         super().__init__(index.api)
-        self._index, self.change = index, change
+        self._index = index
+        self.change = change
 
     def run_idl(self, txn: Any) -> None:
         self.result: Failure | None = None

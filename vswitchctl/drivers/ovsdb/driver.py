@@ -231,7 +231,9 @@ class OvsdbDriver:
 
     def _have_ofports_or_errors(self, keys: Collection[PortKey]) -> bool:
         observed = self._current_snapshot().observed
-        ofports, errors, ports = observed.ofports, observed.errors, observed.owned.ports
+        ofports = observed.ofports
+        errors = observed.errors
+        ports = observed.owned.ports
         return all(key in ofports or key in errors or key not in ports for key in keys)
 
     def wait_applied(self, timeout: float) -> bool:
@@ -332,7 +334,8 @@ class OvsdbDriver:
         """
         index = IndexRowsCommand(self._api, self._snapshot_for_writing, changes)
         commands = [_COMMANDS[change.action, change.kind](index, change) for change in changes]
-        started, succeeded = time.monotonic(), False
+        started = time.monotonic()
+        succeeded = False
         try:
             refusal = self._commit([index, *commands, DeleteUnusedQosCommand(index)])
             succeeded = refusal is None
@@ -363,7 +366,8 @@ def _must_clear_queues(change: Change) -> bool:
     clearing the port's `qos` column. ovs-vswitchd must then see the empty column before vswitchctl fills it
     again.
     """
-    observed, wanted = change.observed, change.desired
+    observed = change.observed
+    wanted = change.desired
     if observed is not None and NO_QOS in observed.drift:
         return True
     changed = observed is not None and (observed.queues is not None or observed.drift)

@@ -93,7 +93,8 @@ class Snapshot:
 
 
 def _parse_bridge(row: Any) -> BridgeRow:
-    name, owner = row.name, row_owner(row)
+    name = row.name
+    owner = row_owner(row)
     if owner is None:
         return BridgeRow(name, None)
     drift = ", ".join(bridge_drift(row, owner, name))
@@ -113,7 +114,8 @@ def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[
     elif any(row_owner(interface) != spec.owner for interface in interfaces):
         yield "the interface has the wrong owner in external_ids:vswitchctl"
     yield from qos_drift(row, interfaces[0], spec.owner)
-    options, expected = interfaces[0].options, port_options(spec)
+    options = interfaces[0].options
+    expected = port_options(spec)
     differing_keys = sorted(
         key for key in options.keys() | expected.keys() if options.get(key) != expected.get(key)
     )
@@ -137,7 +139,8 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
         filter(None, (_printable(optional_value(interface.error) or "") for interface in interfaces))
     )
     spec = None
-    owner, vlan = row_owner(row), ""
+    owner = row_owner(row)
+    vlan = ""
     if owner is None:
         vlan = format_vlan_settings(row)
     else:

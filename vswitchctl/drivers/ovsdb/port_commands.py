@@ -67,7 +67,9 @@ class SetPortCommand(ChangeCommand):
                 "wait until the daemon has removed the port from the other bridge and moved it",
             )
         _require_own_qos(row, spec)
-        row.tag, row.trunks, row.vlan_mode = [], [], []
+        row.tag = []
+        row.trunks = []
+        row.vlan_mode = []
         rows.qos.set_qos(row, bridge, spec)
         row.external_ids = {**row.external_ids, OWNER_KEY: spec.owner.text}
         existing = {interface.name: interface for interface in row.interfaces}
@@ -90,7 +92,8 @@ class ClearQueuesCommand(Command):
 
     def __init__(self, index: IndexRowsCommand, names: Sequence[str]) -> None:
         super().__init__(index.api)
-        self._index, self._names = index, names
+        self._index = index
+        self._names = names
 
     def run_idl(self, txn: Any) -> None:
         for name in self._names:
@@ -127,7 +130,9 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
         _set_interface(interface, spec, new=True)
     row = rows.insert("Port", name=key.name, interfaces=interfaces)
     if spec.bond is not None:
-        row.other_config, row.bond_mode, row.lacp = {}, [], []
+        row.other_config = {}
+        row.bond_mode = []
+        row.lacp = []
         set_bond(row, spec.bond)
     row.external_ids = {OWNER_KEY: spec.owner.text}
     row.qos = []

@@ -24,7 +24,8 @@ HTB_QOS_TYPE: Final = "linux-htb"
 NO_QOS: Final = "no qos"
 """The text that is reported if a port's required QoS row is missing."""
 
-MAX_RATE, MIN_RATE = "max-rate", "min-rate"
+MAX_RATE = "max-rate"
+MIN_RATE = "min-rate"
 
 
 def row_owner(row: Any) -> Owner | None:
@@ -128,7 +129,8 @@ class QosWriter:
         Ports with queues use the QoS type linux-htb. Internal, patch and tunnel ports have no QoS. All other
         ports use linux-noop.
         """
-        qos, owner = optional_value(row.qos), row_owner(bridge)
+        qos = optional_value(row.qos)
+        owner = row_owner(bridge)
         if (qos is not None and row_owner(qos) is None) or owner is None:
             return
         if spec.type:
@@ -141,8 +143,10 @@ class QosWriter:
     def _ensure_qos_row(self, owner: Owner, kind: str) -> Any:
         if owner not in self._marked:
             new_row = self._marked[owner] = self._transaction.insert(self._tables["QoS"])
-            new_row.type, new_row.external_ids = kind, {OWNER_KEY: owner.text}
-            new_row.other_config, new_row.queues = {}, {}
+            new_row.type = kind
+            new_row.external_ids = {OWNER_KEY: owner.text}
+            new_row.other_config = {}
+            new_row.queues = {}
         marked_row = self._marked[owner]
         if marked_row.type != kind:
             marked_row.type = kind
@@ -169,7 +173,8 @@ class QosWriter:
     def _queue(self, row: Any, wanted: Guarantee) -> Any:
         if row is None or row_owner(row) is None:
             row = self._transaction.insert(self._tables["Queue"])
-            row.external_ids, row.other_config = {}, {}
+            row.external_ids = {}
+            row.other_config = {}
         if row_owner(row) != wanted.owner:
             row.external_ids = {**row.external_ids, OWNER_KEY: wanted.owner.text}
         if row.other_config != queue_config(wanted):

@@ -88,7 +88,8 @@ class TransactionRefused(Exception):
     def __init__(self, reply: str) -> None:
         super().__init__(reply)
         fields = json.loads(reply)
-        self.error, self.details = fields.get("error"), fields.get("details")
+        self.error = fields.get("error")
+        self.details = fields.get("details")
 
 
 class SwitchDatabase(Client):
@@ -129,7 +130,8 @@ class SwitchDatabase(Client):
         return int(self.idl.change_seqno)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
-        before, self._seen = self._seen, (self.seqno, self.idl.in_step)
+        before = self._seen
+        self._seen = (self.seqno, self.idl.in_step)
         if self._seen != before:
             yield self._on_change
 

@@ -92,7 +92,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         client = self.ovsdb_connection
         if not client.is_running:
             raise client.unreachable()
-        self._started, self._busy_seconds = time.monotonic(), 0.0
+        self._started = time.monotonic()
+        self._busy_seconds = 0.0
         self._busy_since: float | None = None
         try:
             client.queue_txn(self)
@@ -183,7 +184,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             txn._operations = []
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
-            busy_before, seqno = self._busy_seconds, replica.change_seqno
+            busy_before = self._busy_seconds
+            seqno = replica.change_seqno
             self._wait_for_server(MAYBE_STORED, until=next_server_time)
             if replica.change_seqno != seqno:  # The server has sent rows, so it does not hang.
                 next_server_time += self._busy_seconds - busy_before

@@ -14,7 +14,8 @@ from vswitchctl.drivers.ovsdb.port_qos import optional_value, row_owner
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
-DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
+DOMAIN_KEY = "vswitchctl-domain"
+FORMER_KEY = "vswitchctl-former"
 """The keys that vswitchctl adds to the external_ids of a VM's interface (ovs-vswitchd.conf.db(5)).
 
 DOMAIN_KEY stores the VM's name in libvirt. FORMER_KEY stores the port's original bridge and VLAN, so that

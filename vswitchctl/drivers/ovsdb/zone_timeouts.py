@@ -45,7 +45,8 @@ class ZoneTimeouts:
     """
 
     def __init__(self, remote: str | Callable[[], str], pki_dir: Path | None = None) -> None:
-        self._remote, self._pki_dir = remote, pki_dir
+        self._remote = remote
+        self._pki_dir = pki_dir
         self._database: SwitchDatabase | None = None
         self._lock = threading.RLock()
 
@@ -116,7 +117,8 @@ def _plan_transactions(
     retry is needed.
     """
     transactions = []
-    complete, foreign_zones = True, frozenset[int]()
+    complete = True
+    foreign_zones = frozenset[int]()
     root = root_row(api.tables)
     for kind in zones.keys() | root.datapaths.keys() if root else ():
         datapath = _Datapath(api, kind)
@@ -142,7 +144,9 @@ class _AddZonesCommand(Command):
 
     def __init__(self, api: DatabaseApi, datapath: UUID, policy: UUID, zones: Set[int]) -> None:
         super().__init__(api)
-        self._datapath, self._policy, self._zones = datapath, policy, zones
+        self._datapath = datapath
+        self._policy = policy
+        self._zones = zones
 
     def run_idl(self, txn: Any) -> None:
         row = {"timeout_policy": ["uuid", str(self._policy)], "external_ids": ["map", [[MARK, "nat"]]]}
@@ -163,13 +167,16 @@ class _Datapath:
     """Builds the ovsdbapp commands that change the conntrack zones of one datapath type."""
 
     def __init__(self, api: DatabaseApi, kind: str) -> None:
-        self._api, self._kind, self._root = api, kind, root_row(api.tables)
+        self._api = api
+        self._kind = kind
+        self._root = root_row(api.tables)
         self._row = self._root.datapaths.get(kind)
         bridges = api.tables["Bridge"].rows.values()
         self.bridges = {str(bridge.uuid) for bridge in bridges if (bridge.datapath_type or "system") == kind}
         # Read the references as UUIDs, because looking up the policy's row for each zone would be slow.
         references = read_columns(self._row, ["ct_zones"])["ct_zones"] if self._row else {}
-        rows, columns = api.tables["CT_Zone"].rows, ("external_ids", "timeout_policy")
+        rows = api.tables["CT_Zone"].rows
+        columns = ("external_ids", "timeout_policy")
         zones = {zone: read_columns(rows[uuid], columns) for zone, uuid in references.items()}
         self.own_zones = {zone for zone in zones if MARK in zones[zone]["external_ids"]}
         self.foreign_zones = zones.keys() - self.own_zones
@@ -199,7 +206,9 @@ class _Datapath:
 
     def assign(self, zones: Set[int]) -> Iterator[Command]:
         """Yield the commands that set the NAT timeouts on `zones` and remove them from other zones."""
-        api, policy, mark = self._api, self._policy, {MARK: "nat"}
+        api = self._api
+        policy = self._policy
+        mark = {MARK: "nat"}
         columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
         if policy is None:
             policy = api.db_create("CT_Timeout_Policy", **columns)

@@ -58,7 +58,8 @@ def read_decoded(table: Any, decode: Callable[[Any], T | None], combine: Callabl
     Both must be functions of a module, because they identify the index. The caller must hold the lock of the
     replica, and the table must have no uncommitted changes.
     """
-    rows, key = table.rows, (decode, combine)
+    rows = table.rows
+    key = (decode, combine)
     if key not in rows.indexes:
         rows.indexes[key] = _DecodedRows[T, R](rows)
     index: _DecodedRows[T, R] = rows.indexes[key]

@@ -137,7 +137,8 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
 
     def replace_remotes(self, remotes: list[str]) -> None:
         """Use other servers from now on. The connection stays open if its server is among `remotes`."""
-        self.remotes, self.next_remote = random.sample(remotes, len(remotes)), 0
+        self.remotes = random.sample(remotes, len(remotes))
+        self.next_remote = 0
         if self.get_name() not in remotes:
             self.pick_remote()  # A session that is not connected would otherwise still try the old server.
             self.reset_backoff()
@@ -145,7 +146,8 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
 
     def pick_remote(self) -> None:
         if self.locate is not None:
-            self.remotes, self.next_remote = [self.locate()], 0
+            self.remotes = [self.locate()]
+            self.next_remote = 0
         super().pick_remote()
 
     def run(self) -> None:

@@ -84,7 +84,8 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         self._received = None
 
     def _take(self, name: str, value: Any) -> None:
-        kinds, refused = self._table.kinds, self._table.refused
+        kinds = self._table.kinds
+        refused = self._table.refused
         try:
             dict.__setitem__(self, name, _received(kinds[name], value))
         except _INVALID_VALUE_ERRORS:
@@ -116,7 +117,8 @@ class PlainColumns(_Columns):  # type: ignore[misc]
 def _from_datum(datum: Datum) -> Any:
     if isinstance(datum, UuidSet):
         return datum.uuids
-    kind, values = datum.type, datum.values
+    kind = datum.type
+    values = datum.values
     if kind.is_map():
         return {key.value: value.value for key, value in values.items()}
     if kind.is_scalar():
@@ -164,8 +166,11 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         """Initialize the row. The dictionaries that track uncommitted changes are created on first use."""
         # Set the attributes one by one, so that Python can use compact key-sharing dicts (PEP 412).
         attributes = self.__dict__
-        attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
-        attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
+        attributes["uuid"] = uuid
+        attributes["_idl"] = replica
+        attributes["_table"] = table
+        attributes["_data"] = data
+        attributes["_persist_uuid"] = persist_uuid
 
     def __getattr__(self, name: str) -> Any:
         if name in _TRANSACTION_ATTRIBUTES:

@@ -39,10 +39,8 @@ def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, ob
         make_private(file.parent)
         _create(file, schema, initial)
         return
-    file_version, schema_version = (
-        run_tool("db-version", str(file)).strip(),
-        run_tool("schema-version", str(schema)).strip(),
-    )
+    file_version = run_tool("db-version", str(file)).strip()
+    schema_version = run_tool("schema-version", str(schema)).strip()
     if parse_version(file_version)[0] > parse_version(schema_version)[0]:
         raise UserError(
             (

@@ -63,8 +63,10 @@ class Embedded:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._run, self._state = settings.run_dir, settings.state_dir
-        self._ovs_run, self._ovs_state = settings.private_ovs_rundir, settings.state_dir / "ovs"
+        self._run = settings.run_dir
+        self._state = settings.state_dir
+        self._ovs_run = settings.private_ovs_rundir
+        self._ovs_state = settings.state_dir / "ovs"
         self._intent = IntentServer(settings)
         self._ovsdb = OvsDaemon(
             "ovsdb-server",

@@ -66,8 +66,11 @@ class IntentServer:
     def __init__(self, settings: Settings, seconds: float = COMMAND_TIMEOUT) -> None:
         """Initialize the server's paths. `seconds` is the timeout for commands and status queries."""
         self._seconds = seconds
-        self._run, self._state = settings.run_dir, settings.state_dir
-        self._pki, self._port, self._host = settings.pki_dir, settings.intent_port, settings.host
+        self._run = settings.run_dir
+        self._state = settings.state_dir
+        self._pki = settings.pki_dir
+        self._port = settings.intent_port
+        self._host = settings.host
         self._members = Directory(self._pki).members
         self.socket = self._run / "intent.sock"
         self._relay_socket = self._run / "intent-gate.sock"

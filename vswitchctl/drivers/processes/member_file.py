@@ -59,7 +59,8 @@ def suggest_log_repair(member: Path) -> str:
     try:
         local, addresses = run_tool("db-local-address", str(member)).strip(), read_member_addresses(member)
     except UserError:
-        local, addresses = "", ()
+        local = ""
+        addresses = ()
     if others := [address for address in addresses if address != local]:
         return f"copy the database again from the other members: {_REJOIN} {local} {' '.join(others)}"
     if addresses:

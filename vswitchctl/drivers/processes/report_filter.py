@@ -46,7 +46,8 @@ PASSED_METHODS: Final = frozenset(
 )
 """The methods that change nothing (RFC 7047 section 4.1, and ovsdb-server(7))."""
 
-MAX_MESSAGE_BYTES, MAX_STRING_BYTES = 16 << 20, 1 << 18
+MAX_MESSAGE_BYTES = 16 << 20
+MAX_STRING_BYTES = 1 << 18
 MAX_WAITING_WRITES: Final = 32
 READ_BYTES: Final = 1 << 18
 HANDSHAKE_TIMEOUT: Final = scaled(10.0)
@@ -63,11 +64,14 @@ _TOKEN: Final = re.compile(rb'[^"{}]*(?:"[^"\\]*(?:\\.[^"\\]*)*"[^"{}]*)*([{}]?)
 
 async def read_messages(reader: asyncio.StreamReader) -> AsyncIterator[dict[str, Any]]:
     """Yield the JSON objects of a stream. Raises ValueError if one is invalid or too large."""
-    buffer, position, depth = bytearray(), 0, 0
+    buffer = bytearray()
+    position = 0
+    depth = 0
     while data := await reader.read(READ_BYTES):
         buffer += data
         while token := _TOKEN.match(buffer, position):
-            position, brace = token.end(), token[1]
+            position = token.end()
+            brace = token[1]
             if not brace:
                 break
             depth += 1 if brace == b"{" else -1
@@ -88,7 +92,8 @@ class _Writer:
     """A connection to the relay on which the filter runs one write of a host."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._replies, self._writer = read_messages(reader), writer
+        self._replies = read_messages(reader)
+        self._writer = writer
 
     async def transact(self, operations: Sequence[object]) -> list[Any]:
         """Return the results of a transaction. Raises ConnectionError if its outcome is unknown."""
@@ -116,12 +121,16 @@ class _Session:
     def __init__(
         self, host: str, relay_socket: str, turn: asyncio.Lock, to_relay: asyncio.StreamWriter
     ) -> None:
-        self._host, self._relay_socket, self._turn, self._to_relay = host, relay_socket, turn, to_relay
+        self._host = host
+        self._relay_socket = relay_socket
+        self._turn = turn
+        self._to_relay = to_relay
         self.writes = set[asyncio.Task[None]]()
 
     async def forward_requests(self, from_host: asyncio.StreamReader) -> None:
         async for message in read_messages(from_host):
-            method, params = str(message.get("method")), message.get("params")
+            method = str(message.get("method"))
+            params = message.get("params")
             if method == "transact" and isinstance(params, list) and not is_read_only(params[1:]):
                 if len(self.writes) >= MAX_WAITING_WRITES:
                     raise ValueError(f"more than {MAX_WAITING_WRITES} writes are waiting")
@@ -180,7 +189,8 @@ class _Server:
 
     def _load_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.minimum_version, context.verify_mode = ssl.TLSVersion.TLSv1_2, ssl.CERT_REQUIRED
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(self._files[0])
         context.load_cert_chain(self._files[1], self._files[2], password=lambda: b"")
         return context
@@ -210,7 +220,9 @@ class _Server:
                 self._keep(asyncio.create_task(self._serve(connection)))
 
     async def _serve(self, connection: socket.socket) -> None:
-        loop, from_host, host = asyncio.get_running_loop(), asyncio.StreamReader(), ""
+        loop = asyncio.get_running_loop()
+        from_host = asyncio.StreamReader()
+        host = ""
         try:
             for option, value in {**KEEPALIVE, socket.TCP_NODELAY: 1}.items():
                 connection.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -260,7 +272,8 @@ async def _run(server: _Server, listener: socket.socket, relay: int) -> None:
 def main(listener: str, relay_socket: str, relay_pid: str, pki: str, pidfile: str) -> None:
     """Serve the inherited listening socket in the background, and return when the filter is ready."""
     logs.set_up("INFO", "text")
-    server, relay = _Server(relay_socket, Path(pki)), pidfd_open(int(relay_pid))
+    server = _Server(relay_socket, Path(pki))
+    relay = pidfd_open(int(relay_pid))
     if pid := os.fork():
         Path(pidfile).write_text(f"{pid}\n")
         return

@@ -30,7 +30,8 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
     Unreachable if it is down or has no quorum.
     """
     schema = json.loads(schema_file.read_text(encoding="utf-8"))
-    wanted, served_schema = str(schema["version"]), read_schema(remote, DATABASE)
+    wanted = str(schema["version"])
+    served_schema = read_schema(remote, DATABASE)
     current = str(served_schema.get("version", "0.0.0"))
     if parse_version(current)[0] > parse_version(wanted)[0]:
         raise UserError(

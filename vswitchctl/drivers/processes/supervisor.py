@@ -75,11 +75,13 @@ class Supervisor:
         os.close(self._closed)
 
     def _run(self) -> None:
-        attempts, last_start = 0, -STEADY_SECONDS
+        attempts = 0
+        last_start = -STEADY_SECONDS
         while not self._wait_for_exit():
             if time.monotonic() - last_start >= STEADY_SECONDS:
                 attempts = 0
-            failure, failed = "", frozenset[str]()
+            failure = ""
+            failed = frozenset[str]()
             while True:
                 if self._wait((), backoff(attempts)):
                     return
@@ -87,7 +89,8 @@ class Supervisor:
                 failure, failed = self._start(failure, failed)
                 # A planned stop, as in a CA rotation, leaves nothing to restart and must not add a delay.
                 if failure or self._restart_count > earlier_restarts:
-                    attempts, last_start = attempts + 1, time.monotonic()
+                    attempts = attempts + 1
+                    last_start = time.monotonic()
                 elif self._wait((), RECHECK_INTERVAL):
                     return
                 if not failure:

@@ -29,7 +29,8 @@ class PcapSplitter:
 
     def split(self, chunk: bytes) -> list[bytes]:
         """Return the records that the chunk completes. Raise ApplyError if the stream is malformed."""
-        data, start = self._pending + chunk, len(self._expected_header)
+        data = self._pending + chunk
+        start = len(self._expected_header)
         if len(data) < start:
             self._pending = data
             return []

@@ -50,7 +50,8 @@ _STATISTICS: Final = re.compile(
 )
 
 # These numbers are from linux/sockios.h and linux/if.h.
-_SIOCGIFFLAGS, _IFF_UP = 0x8913, 0x1
+_SIOCGIFFLAGS = 0x8913
+_IFF_UP = 0x1
 
 
 class Device(NamedTuple):
@@ -87,7 +88,10 @@ class Tcpdump:
         self.dropped = 0
         self.failure = ""
         """The reason for the exit. It is empty if `stop` or the deletion of the device ended tcpdump."""
-        self._device, self._expression, self._snaplen, self._deliver = device, expression, snaplen, deliver
+        self._device = device
+        self._expression = expression
+        self._snaplen = snaplen
+        self._deliver = deliver
         self._process: subprocess.Popen[bytes] | None = None
         self._is_stopping = False
         # The parent-death signal is sent when the thread that started the process ends (prctl(2)).
@@ -95,7 +99,8 @@ class Tcpdump:
 
     def stop(self) -> None:
         """Tell tcpdump to exit, without waiting for it."""
-        was_stopping, self._is_stopping = self._is_stopping, True
+        was_stopping = self._is_stopping
+        self._is_stopping = True
         if self._process is not None and not was_stopping:
             self._process.terminate()
 
@@ -130,7 +135,8 @@ class Tcpdump:
         stdout, stderr = cast(list[IO[bytes]], [process.stdout, process.stderr])
         with suppress(PermissionError):  # The host permits only smaller pipes, which work more slowly.
             fcntl.fcntl(stdout, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
-        splitter, messages = PcapSplitter(self._snaplen), b""
+        splitter = PcapSplitter(self._snaplen)
+        messages = b""
         with selectors.DefaultSelector() as selector:
             selector.register(stdout, selectors.EVENT_READ)
             selector.register(stderr, selectors.EVENT_READ)

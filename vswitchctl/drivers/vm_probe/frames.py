@@ -21,7 +21,9 @@ _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
 """The low 64 bits of a probe's IPv6 source address, derived from PROBE_MAC (RFC 4291 appendix A)."""
 
 _PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
-_BROADCAST, _ALL_NODES_MAC, _ALL_NODES = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "ff02::1"
+_BROADCAST = "ff:ff:ff:ff:ff:ff"
+_ALL_NODES_MAC = "33:33:00:00:00:01"
+_ALL_NODES = "ff02::1"
 _SOLICITED_NODE: Final = int(IPv6Address("ff02::1:ff00:0"))
 _NO_ADDRESS: Final = str(IPv4Address(0))
 
@@ -93,7 +95,8 @@ def sender_of(frame: bytes) -> tuple[str, str] | None:
 
     The frame is untrusted and has no VLAN tag. RFC 826 and RFC 4861 section 4.4 define the offsets.
     """
-    mac, ethertype = frame[6:12].hex(":"), int.from_bytes(frame[12:14], "big")
+    mac = frame[6:12].hex(":")
+    ethertype = int.from_bytes(frame[12:14], "big")
     if ethertype == ETH_TYPE_ARP and len(frame) >= 42:
         return mac, str(IPv4Address(frame[28:32]))
     if ethertype == ETH_TYPE_IPV6 and len(frame) >= 62:

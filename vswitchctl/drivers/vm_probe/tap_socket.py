@@ -18,12 +18,18 @@ from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 
 # These numbers are from linux/if_ether.h, linux/if_packet.h, linux/sockios.h and asm-generic/socket.h.
-_ETH_P_ALL, _ETH_P_ARP, _ETH_P_IPV6 = 0x0003, 0x0806, 0x86DD
-_SOL_PACKET, _PACKET_STATISTICS, _PACKET_QDISC_BYPASS = 263, 6, 20
+_ETH_P_ALL = 0x0003
+_ETH_P_ARP = 0x0806
+_ETH_P_IPV6 = 0x86DD
+_SOL_PACKET = 263
+_PACKET_STATISTICS = 6
+_PACKET_QDISC_BYPASS = 20
 _SO_RCVBUFFORCE = 33
 _SIOCGIFMTU: Final = 0x8921
 
-_ECHO_REPLY, _SOLICITATION, _ADVERTISEMENT = 129, 135, 136
+_ECHO_REPLY = 129
+_SOLICITATION = 135
+_ADVERTISEMENT = 136
 
 MAX_FRAME_BYTES: Final = 128
 MAX_BUFFER_BYTES: Final = 8 << 20

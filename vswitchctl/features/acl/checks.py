@@ -136,7 +136,8 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
     if subject.changed_policy is not None:
         yield from _users_of_changed_acls(subject, subject.changed_policy)
         return
-    nodes, trial_subject = subject.topology.nodes, Subject(subject.topology, subject.broken)
+    nodes = subject.topology.nodes
+    trial_subject = Subject(subject.topology, subject.broken)
     invalid_keys = {
         _acl_check_key(placed.node, placed.interface)
         for placed in _find_representatives(subject.topology)
@@ -195,7 +196,8 @@ def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]])
     users: dict[tuple[object, ...], PlacedInterface] = {}
     for placed in _find_representatives(subject.topology):
         if not affected.isdisjoint(placed.interface.acls):
-            network, acls = placed.interface.network, placed.interface.acls
+            network = placed.interface.network
+            acls = placed.interface.acls
             has_names = not names_by_acl(subject.topology).keys().isdisjoint(acls)
             place = ("network", network) if has_names else subject.routers.get(network)
             users.setdefault((placed.node.tenant, place, acls), placed)

@@ -39,7 +39,8 @@ def _interface_acls(
 
     An interface with ACLs cannot be filtered if it has no conntrack zone.
     """
-    acls, without_zone = {}, set()
+    acls = {}
+    without_zone = set()
     for end, endpoint in endpoints.items():
         if names := endpoint.interface.acls:
             if end in zones:

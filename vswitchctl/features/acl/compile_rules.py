@@ -37,7 +37,9 @@ PROTOCOLS = {
 
 FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
 
-WHOLE_MAC, WHOLE_TAG, WHOLE_NUMBER = (1 << 48) - 1, (1 << 16) - 1, (1 << 32) - 1
+WHOLE_MAC = (1 << 48) - 1
+WHOLE_TAG = (1 << 16) - 1
+WHOLE_NUMBER = (1 << 32) - 1
 
 NO_TAGS: Mapping[str, int] = MappingProxyType({})
 
@@ -137,7 +139,8 @@ class AclSets:
         previous = self._sets.get(names)
         rules = dict[tuple[str, int], CachedRule]()
         groups = dict[str, Group | None]()
-        conjunction_ids, is_collision_free = set[int](), True
+        conjunction_ids = set[int]()
+        is_collision_free = True
         for rank, (name, numbers) in enumerate(zip(names, standing, strict=True)):
             for rule, place in zip(topology.acls[name], numbers, strict=True):
                 number = conjunctions.of(*names, name, place)
@@ -165,7 +168,8 @@ class AclSets:
 
         The addresses of a group are cached until the group changes.
         """
-        peer, denies = rule.peer, rule.action != "allow"
+        peer = rule.peer
+        denies = rule.action != "allow"
         if not peer.named:
             return None
         group = topology.groups.get(peer.group) if peer.group is not None else None

@@ -49,7 +49,8 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     `peer_families` counts the rule's addresses by type: 4 for IPv4, 6 for IPv6 and 0 for MAC.
     """
     verdicts = 3 if rule.logs_opening else 1
-    flows, conjunctive = 0, False
+    flows = 0
+    conjunctive = False
     for family in rule.families_apart:
         peers = 1 if rule.peers is None else sum(peer_families[version] for version in {0, family})
         ports = len(rule.ports) if rule.ports else 1

@@ -111,7 +111,8 @@ class _Search:
 
         Return None if some packet to or from these addresses still reaches the rule.
         """
-        rule, peers = self._acls[rule_id.acl][rule_id.position], self._peers[version]
+        rule = self._acls[rule_id.acl][rule_id.position]
+        peers = self._peers[version]
         remaining = [(addresses, services(rule))] if addresses else []
         covering = set[RuleId]()
         while remaining:

@@ -135,7 +135,8 @@ class AclLog:
         return holder if holder and holder.interface and holder.owner.topology == name else NO_HOLDER
 
     def _write(self, logged: _LoggingRule, holder: Holder, packet: PacketIn, left_out: int) -> None:
-        number, topology = self._last + 1, logged.topology.name
+        number = self._last + 1
+        topology = logged.topology.name
         fields: dict[str, FieldValue] = {
             "line": number, "acl": logged.acl, "rule": logged.number, "verdict": logged.rule.action,
             "direction": logged.rule.direction,

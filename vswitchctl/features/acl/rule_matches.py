@@ -42,7 +42,8 @@ MAX_ADDRESSES: Final = 200_000
 Beyond this limit, groups and networks are compared only by name.
 """
 
-_first, _last = itemgetter(0), itemgetter(1)
+_first = itemgetter(0)
+_last = itemgetter(1)
 
 
 def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
@@ -67,7 +68,8 @@ def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
     stop = bisect_right(ranges, cover[-1][1], key=_first)
     if len(cover) == 1 and cover[0][0] <= ranges[0][0] and ranges[-1][1] <= cover[0][1]:
         return ranges, (), 1
-    inside, outside = list[tuple[int, int]](), list[tuple[int, int]]()
+    inside = list[tuple[int, int]]()
+    outside = list[tuple[int, int]]()
     for first, last in ranges[start:stop]:
         position = first
         for low, high in cover[bisect_left(cover, first, key=_last) : bisect_right(cover, last, key=_first)]:
@@ -199,7 +201,8 @@ class PeerAddresses:
         if peer.portgroup is not None:
             yield from self._joining(self._symbol(peer), peer.portgroup)
         for end in peer_members(topology, peer):
-            interface, symbol = topology.interface(end), self._symbol(end)
+            interface = topology.interface(end)
+            symbol = self._symbol(end)
             if parse_reference(end) is not None:
                 yield from self._joining(symbol, end)
                 continue

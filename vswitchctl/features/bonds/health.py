@@ -69,7 +69,8 @@ def judge_bond(
     negotiating: Collection[str] = (),
 ) -> HealthView:
     """Return the health of a bond. `negotiating` lists the members that are still negotiating LACP."""
-    view, bond_name = uplink_view(uplink), f"{uplink.name} of {describe_place(uplink.place)}"
+    view = uplink_view(uplink)
+    bond_name = f"{uplink.name} of {describe_place(uplink.place)}"
     failed = {name: state for name, state in states.items() if state is not LinkState.UP}
     without_partner = [name for name in (bond.without_partner if bond else ()) if name not in failed]
     refused = ", ".join(name for name in without_partner if name not in negotiating)

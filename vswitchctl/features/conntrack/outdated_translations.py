@@ -32,13 +32,18 @@ class Translations(NamedTuple):
 
     def has(self, connection: Connection) -> bool:
         """Check whether the current NAT rules still allow the translation that a connection uses."""
-        original, reply = connection.original, connection.reply
+        original = connection.original
+        reply = connection.reply
         if "dst" in connection.translated:
-            outer, port = original.destination, original.destination_port
-            inner, inner_port = reply.source, reply.source_port
+            outer = original.destination
+            port = original.destination_port
+            inner = reply.source
+            inner_port = reply.source_port
         elif connection.translated:
-            outer, port = reply.destination, reply.destination_port
-            inner, inner_port = original.source, original.source_port
+            outer = reply.destination
+            port = reply.destination_port
+            inner = original.source
+            inner_port = original.source_port
         else:
             return True
         address = int(IPv4Address(outer))

@@ -16,10 +16,12 @@ from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.topology.queries.number_holders import HostZones
 
-TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
+TENANT_DIVISOR = 2
+INTERFACE_DIVISOR = 8
 """A tenant may use half of the conntrack table, and a single interface may use an eighth."""
 
-MAX_BASE_WEIGHT, BASE_WEIGHT_DIVISOR = 256, 8
+MAX_BASE_WEIGHT = 256
+BASE_WEIGHT_DIVISOR = 8
 """A base weight is added to each interface's connection count, so that idle ones get some spare entries too.
 
 It is at most an eighth of an interface's equal share. Otherwise, thousands of idle interfaces would outweigh

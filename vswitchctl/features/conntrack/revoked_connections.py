@@ -111,7 +111,8 @@ def find_revoked_connections(
 
         An entry has no MAC addresses, so it counts as allowed if it is allowed for any peer that it may have.
         """
-        rulings, ends = rulings_of(), connection.parent or connection.original
+        rulings = rulings_of()
+        ends = connection.parent or connection.original
         inward = not connection.mark & FROM_PORT
         address = ends.source if inward else ends.destination
         version, number = parse_ip_address(address)

@@ -18,15 +18,19 @@ from vswitchctl.model.state.holders import Holder
 
 LOG = logging.getLogger(__name__)
 
-CROWDED, RELIEVED = 1 / 2, 3 / 8
+CROWDED = 1 / 2
+RELIEVED = 3 / 8
 """The kernel's limits begin when this part of its table is in use, and end below the second part."""
 
-FASTEST_FILL_RATE, MAX_OVERSHOOT = 1_000_000, 1 / 8
+FASTEST_FILL_RATE = 1_000_000
+MAX_OVERSHOOT = 1 / 8
 """At this many new connections per second, the table grows by this part beyond `CROWDED` before a check."""
 
-MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = 0.02, 1.0
+MIN_CHECK_INTERVAL = 0.02
+MAX_CHECK_INTERVAL = 1.0
 
-NEARLY_FULL, EXCESSIVE = 7 / 8, 3 / 4
+NEARLY_FULL = 7 / 8
+EXCESSIVE = 3 / 4
 """If the table is nearly full, a tenant that holds more than the second part of it loses entries."""
 
 CENSUS_PAUSE_FACTOR: Final = 10
@@ -112,7 +116,8 @@ class LimitsOnDemand(StandingLimits):
         self._is_shared = table > 0 and len(set(_tenants(owners).values())) > 1
         if not self._is_shared or total < table * (RELIEVED if self._is_crowded else CROWDED):
             self._divide(0, owners, {})
-            self._is_crowded, self._earlier = False, {}
+            self._is_crowded = False
+            self._earlier = {}
             self._shrinking = {zone: count.used for zone, count in self._counts.items() if count.used}
             return {}
         if not self._is_crowded:

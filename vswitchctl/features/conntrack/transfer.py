@@ -48,7 +48,8 @@ def request_connections(
     Return the reply and the connections parsed from the reply. Raise Unreachable if the host sends no usable
     reply, and NotFound if the host does not track the interface.
     """
-    topology, user = holder.owner.topology, holder.interface or holder.owner.entity
+    topology = holder.owner.topology
+    user = holder.interface or holder.owner.entity
     query = ("topology", topology), ("interface", user), ("since", since), ("holder", holder.identity)
     response = peers.open(host, PeerRequest(TRANSFER_PATH, query))
     try:
@@ -88,7 +89,8 @@ class ConnectionSender:
         To get only the changes, set `since` to the ID of an earlier reply. `identity` names the holder that
         the other host expects, because either host may lag behind. Raise NotFound or Unreachable on failure.
         """
-        stored, table = self._read().get(topology), connection_table(self._loop, self._appctl)
+        stored = self._read().get(topology)
+        table = connection_table(self._loop, self._appctl)
         if stored is None or table is None or not self._holds_zone(stored, interface, identity):
             raise NotFound(
                 f"interface '{topology}/{interface}' is not on this host or has no ACLs",
@@ -114,6 +116,7 @@ class ConnectionSender:
         """Check whether the expected holder owns the connections in an interface's or router's zone."""
         if user not in stored.zones:
             return False
-        holder, installed = holder_of(stored.topology, zone_entity(user)), self._loop.snapshot().holders
+        holder = holder_of(stored.topology, zone_entity(user))
+        installed = self._loop.snapshot().holders
         is_foreign = installed.has_foreign_connections(stored.zones[user], holder)
         return identity in ("", holder.identity) and not is_foreign

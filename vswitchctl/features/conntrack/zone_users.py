@@ -96,7 +96,8 @@ def translating_routers(
         topology = stored.topology
         shared = {router.name for router in shared_routers(topology)}
         for name, router in topology.routers.items():
-            zone, local_nodes = stored.zones.get(Section.ROUTERS.id(name), 0), names.here[topology.name]
+            zone = stored.zones.get(Section.ROUTERS.id(name), 0)
+            local_nodes = names.here[topology.name]
             holder = names.zone_holders.get(zone)
             if holder is None or holder.owner != (topology.name, Section.ROUTERS.id(name)):
                 continue

@@ -99,7 +99,8 @@ def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None
             topology.name, Section.NETWORKS.part(network, bridge)
         )  # Each veth pair needs its own ID.
         addresses = frozenset(map(str, service_addresses(topology, network)))
-        mtu, mac = builder.mtus[network], topology.service_mac(network)
+        mtu = builder.mtus[network]
+        mac = topology.service_mac(network)
         # Even the kernel datapath needs finished checksums here. vhost-net passes an unfinished one to the
         # guest, where a DHCP client that reads raw frames discards the reply (FreeBSD bug 263229).
         inside = VethEnd(namespace, DEVICE, mtu, mac=mac, addresses=addresses, tx_checksum=False)

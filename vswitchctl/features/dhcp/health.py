@@ -109,7 +109,8 @@ def _is_starting(namespace: str, address: str) -> bool:
 
 def _diagnose(instance: Instance, owner: Owner, snapshot: HealthSnapshot) -> tuple[str, str]:
     """Return why a dnsmasq does not reply, and the remedy."""
-    host, pid = snapshot.host, instance.pid
+    host = snapshot.host
+    pid = instance.pid
     if pid is not None:
         problem = instance.problem or "dnsmasq runs, but ignores queries"
         return (

@@ -14,9 +14,24 @@ from typing import Final, NamedTuple
 from vswitchctl.model.document.dhcp import OF_ADDRESSES
 from vswitchctl.model.document.lease_time import MAX_SECONDS, parse_seconds
 
-NETMASK, ROUTER, DNS_SERVERS, HOST_NAME, DOMAIN_NAME, MTU, BROADCAST, NTP = 1, 3, 6, 12, 15, 26, 28, 42
-LEASE_TIME, RENEWAL_TIME, REBINDING_TIME, TFTP_SERVER, BOOT_FILE, CLIENT_FQDN = 51, 58, 59, 66, 67, 81
-DOMAIN_SEARCH, SIP_SERVERS, ROUTES, MICROSOFT_ROUTES = 119, 120, 121, 249
+NETMASK = 1
+ROUTER = 3
+DNS_SERVERS = 6
+HOST_NAME = 12
+DOMAIN_NAME = 15
+MTU = 26
+BROADCAST = 28
+NTP = 42
+LEASE_TIME = 51
+RENEWAL_TIME = 58
+REBINDING_TIME = 59
+TFTP_SERVER = 66
+BOOT_FILE = 67
+CLIENT_FQDN = 81
+DOMAIN_SEARCH = 119
+SIP_SERVERS = 120
+ROUTES = 121
+MICROSOFT_ROUTES = 249
 
 MAX_OPTION_BYTES: Final = 255
 """A DHCP option holds at most this many bytes, because dnsmasq does not split long options (RFC 3396)."""
@@ -160,7 +175,8 @@ def _encode_domains(items: Sequence[str]) -> Encoded:
     """Encode a list of domains. A repeated suffix becomes a pointer of two bytes (RFC 3397 section 2)."""
     if not all(_DOMAIN.fullmatch(item) and not _is_numeric(item) for item in items):
         raise UnservableOption("needs domain names", "write names such as example.org, separated by commas")
-    size, seen = 0, set[str]()
+    size = 0
+    seen = set[str]()
     for item in items:
         suffix = item.rstrip(".")
         while suffix and suffix not in seen:

@@ -20,7 +20,9 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 _DEFAULT: Final = IPv4Network("0.0.0.0/0")
 
-_OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM = 264, 126, 62
+_OPTIONS_ROOM = 264
+_FILE_ROOM = 126
+_SNAME_ROOM = 62
 """The bytes available for options in the DHCP fields `options`, `file` and `sname`.
 
 The values assume a 576-byte reply that already holds dnsmasq's standard options. See RFC 2131 section 2, and
@@ -44,7 +46,8 @@ class NetworkReplies:
     """Calculates the DHCP options that the clients of one network receive."""
 
     def __init__(self, topology: Topology, name: str, mtu: int) -> None:
-        self._topology, self._mtu = topology, mtu
+        self._topology = topology
+        self._mtu = mtu
         self._network = topology.networks[name]
         self._settings = self._network.dhcp or Dhcp()
         self._domain = domain_of(name, self._network)
@@ -93,7 +96,8 @@ class NetworkReplies:
         if self._router is None or has_default_route(self._network, client):
             return frozenset()
         node_name, interface_name = split_end(end)
-        node, reached = self._topology.nodes[node_name], set[str]()
+        node = self._topology.nodes[node_name]
+        reached = set[str]()
         for name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():
             has_ipv4 = any(":" not in address for address in interface.ip)
             if (
@@ -141,13 +145,15 @@ class NetworkReplies:
         self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
     ) -> tuple[Encoded, bool]:
         """Encode static routes until the DHCP option is full. Also return whether routes were left out."""
-        text, size = "", 0
+        text = ""
+        size = 0
         for destination, via in self._all_routes(subnet, routers, wants_default, reached):
             longer = f"{text},{destination},{via}".lstrip(",")
             larger = size + route_size(destination)
             if larger > option.MAX_OPTION_BYTES or len(longer) > option.MAX_VALUE_CHARACTERS:
                 return Encoded(text, size), True
-            text, size = longer, larger
+            text = longer
+            size = larger
         return Encoded(text, size), False
 
     def _all_routes(

@@ -65,7 +65,8 @@ def reply_addresses(topology: Topology, network: str, request: Headers) -> Heade
     server_addresses = [
         text for text in addresses_of_service(topology, network) if ip_address(text).version == version
     ]
-    requested, client = request[f"{prefix}_dst"], request[f"{prefix}_src"]
+    requested = request[f"{prefix}_dst"]
+    client = request[f"{prefix}_src"]
     default = server_addresses[-1] if ip_address(client).is_link_local else server_addresses[0]
     return {
         "dl_src": topology.service_mac(network),

@@ -22,7 +22,8 @@ ofproto/ofproto-dpif-xlate.c).
 
 def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], path: Path) -> Iterator[Issue]:
     """Check the DNS names in the ACLs of an interface or a port group. `path` is the place of its list."""
-    names, network = names_by_acl(subject.topology), subject.network(network_name)
+    names = names_by_acl(subject.topology)
+    network = subject.network(network_name)
     used = [acl for acl in acls if acl in names]
     if not used or network is None:
         return

@@ -18,7 +18,8 @@ from vswitchctl.topology.queries.dns_names import names_by_acl
 
 def copy_learned_addresses(peers: Peers, source: str, topology: Topology, end: str) -> None:
     """Fetch the answers for the names of an interface from its former host. Raises VswitchctlError."""
-    interface, names = topology.interface(end), names_by_acl(topology)
+    interface = topology.interface(end)
+    names = names_by_acl(topology)
     patterns = {name for acl in (interface.acls if interface else ()) for name in names.get(acl, ())}
     if interface is None or not patterns:
         return

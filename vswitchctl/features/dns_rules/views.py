@@ -57,7 +57,8 @@ def _network_views(
     if rules is None:  # The last VM has left, and its new host may still ask for the answers.
         patterns = tuple({name for names in names_by_acl(topology).values() for name in names})
         rules = NameRules("", 0, patterns, False, False, closed_subnets(topology))
-    closed, now = ClosedAddresses(rules.closed), time.monotonic()
+    closed = ClosedAddresses(rules.closed)
+    now = time.monotonic()
     entries = Lookups(rules, lookups).items()
     for pattern, lookup in sorted(entry for entry in entries if entry[0]):
         yield LearnedAddressView(

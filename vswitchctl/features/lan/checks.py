@@ -69,10 +69,8 @@ def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
     for name, lan, trunk in (*lans, *uplinks):
         for network, vlan in trunk.items() if lan not in (None, SEPARATE) else ():
             path = ("nodes", name, "trunk", network)
-            tag, tagged_network = (
-                tags.setdefault((lan, network), vlan),
-                networks.setdefault((lan, vlan), network),
-            )
+            tag = tags.setdefault((lan, network), vlan)
+            tagged_network = networks.setdefault((lan, vlan), network)
             if tag != vlan:
                 message = (
                     f"network '{network}' cannot use VLAN {vlan} on LAN '{lan}', because it already uses "
@@ -86,7 +84,8 @@ def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
 
 def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
     """Warn if two uplinks of a network may form a loop, or if an uplink would carry no traffic."""
-    wires, nodes = subject.wires, subject.topology.nodes
+    wires = subject.wires
+    nodes = subject.topology.nodes
     uplinks_by_network = defaultdict[str, dict[str, str]](dict)
     for name, node in nodes.items():
         if not isinstance(node, Uplink):
@@ -126,14 +125,16 @@ def check_implied_lans(subject: Subject) -> Iterator[Issue]:
 
     The hosts then use that LAN instead of tunnels, so a wrong assumption causes traffic loss.
     """
-    wires, nodes = subject.wires, subject.topology.nodes
+    wires = subject.wires
+    nodes = subject.topology.nodes
     connected_switches = components((a, b) for a, b, _ in wires.trunks)
     component_of = {name: number for number, names in enumerate(connected_switches) for name in names}
     reported_groups = set[frozenset[str]]()
     for network, lans in wires.lans.items():
         groups = defaultdict[tuple[str, int], list[str]](list)
         for uplink, lan in lans.items():
-            node, switch = nodes[uplink], wires.attached[network][uplink]
+            node = nodes[uplink]
+            switch = wires.attached[network][uplink]
             if isinstance(node, Uplink) and node.lan is None and switch in component_of:
                 groups[lan, component_of[switch]].append(uplink)
         for (lan, _), uplinks in groups.items():

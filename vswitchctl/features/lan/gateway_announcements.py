@@ -61,7 +61,8 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
         return before.desired.answered != after.desired.answered
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
-        previous, self._active = self._active, last_pass.desired.answered
+        previous = self._active
+        self._active = last_pass.desired.answered
         for gateway in self._active - previous:
             is_wanted = partial(self._is_active, gateway)
             refresh_interval = REFRESH_INTERVAL if gateway.macs else None

@@ -61,7 +61,8 @@ def _list_gateways(
 def _find_gateways(
     topology: Topology, host: str, home: str, router_bridges: Mapping[str, frozenset[str]]
 ) -> Iterator[Gateway]:
-    links, hosts = wires(topology), daemons(topology)
+    links = wires(topology)
+    hosts = daemons(topology)
     orders, watched = lan_gateways(topology, links)
 
     def is_local(node: str) -> bool:

@@ -57,7 +57,8 @@ def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
     Both faults have the same symptom: a local MAC address appears on an uplink. A probe frame tells them
     apart.
     """
-    names, macs = sources.read_names(), sources.mac_table.macs
+    names = sources.read_names()
+    macs = sources.mac_table.macs
     learned = macs(MacQuery(kind="learned"))
     refused = macs(MacQuery(kind="refused"))
     probes = LoopProbes(names.host, sources.read_intent, sources.loop)

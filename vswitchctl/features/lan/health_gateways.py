@@ -120,7 +120,8 @@ def judge_gateway(
     `stopped` identifies the hosts whose daemon is not running. The gateway's bridges must have OpenFlow
     sessions.
     """
-    view, own = _view(topology, gateway), gateway.own
+    view = _view(topology, gateway)
+    own = gateway.own
     if own is None or not gateway.peers:
         return view(health=Health.OK)
     silent = _silent_peers(gateway, heard)

@@ -195,7 +195,8 @@ def _describe_switch_port(uplink: UplinkPlace) -> str:
 
 
 def _other_causes(path: VlanPath) -> tuple[str, ...]:
-    peer, own = path.peer, path.uplink
+    peer = path.peer
+    own = path.uplink
     return host_cause(peer.host), switch_cause(peer.host), peer.cause, switch_cause(own.host), own.cause
 
 
@@ -217,7 +218,8 @@ def _dead_trunk(path: VlanPath) -> HealthView:
 
 
 def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cut_off: bool) -> HealthView:
-    own, peer = path.uplink, path.peer
+    own = path.uplink
+    peer = path.peer
     reason = (
         f"the physical LAN does not carry {_describe_vlan(path)} between hosts {own.host} and {peer.host}"
     )

@@ -17,7 +17,9 @@ class LoopProbes:
     """A thread-safe sender of loop probes. `read` returns the topologies of this host."""
 
     def __init__(self, host: str, read: Callable[[], Intent], loop: LoopHandle) -> None:
-        self._host, self._read, self._loop = host, read, loop
+        self._host = host
+        self._read = read
+        self._loop = loop
 
     def send(self, places: Iterable[UplinkNetwork]) -> None:
         """Send one loop probe for each given pair of an uplink and a network.

@@ -142,7 +142,8 @@ def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwor
 
 
 def _lasting_fault(loop: LanLoop) -> LastingFault:
-    place, entity = loop.place, Section.NODES.id(loop.place.uplink)
+    place = loop.place
+    entity = Section.NODES.id(loop.place.uplink)
     fields: dict[str, FieldValue] = {"network": place.network, "bridge": place.bridge}
     end_text = f"network '{place.network}' no longer has a loop through the uplink '{entity}'"
     return LastingFault(

@@ -66,7 +66,8 @@ def _hosts_with_lan_and_tunnels(topology: Topology) -> frozenset[str]:
     links = wires(topology)
     if not any(links.lans.values()):
         return frozenset()
-    places, tunnelled = placement(topology), set[str]()
+    places = placement(topology)
+    tunnelled = set[str]()
     for a, b, _ in links.trunks:
         ends = [places.get(end, "") for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
         if len(ends) == 1 or ends[0] != ends[1]:

@@ -35,7 +35,10 @@ class StoppedStandbys(Worker, Watcher):
         `answers` checks whether another host's daemon replies, and may block for several seconds.
         """
         super().__init__("checks of standby hosts", self._look)
-        self._host, self._read, self._loop, self._answers = host, read, loop, answers
+        self._host = host
+        self._read = read
+        self._loop = loop
+        self._answers = answers
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the received heartbeats have changed since the previous reconcile pass."""
@@ -47,7 +50,8 @@ class StoppedStandbys(Worker, Watcher):
 
         Return the seconds until the next check, or None if no daemon is stopped.
         """
-        received_ids, ignored_ids = _received_heartbeat_ids(self._loop.snapshot().last_pass), set[int]()
+        received_ids = _received_heartbeat_ids(self._loop.snapshot().last_pass)
+        ignored_ids = set[int]()
         for stored in self._read().values() if received_ids else ():
             if stored.topology.routers:
                 ignored_ids.update(
@@ -68,7 +72,8 @@ def find_stopped_standbys(
 
     The top-ranked host is not checked, because its gateway works without a daemon.
     """
-    places, daemon_replies = placement(topology), dict[str, bool]()
+    places = placement(topology)
+    daemon_replies = dict[str, bool]()
     for order in lan_gateways(topology, wires(topology)).orders.values():
         hosts = [places.get(uplink, "") for uplink in order]
         earlier_uplinks = order[: hosts.index(host)] if host in hosts else ()

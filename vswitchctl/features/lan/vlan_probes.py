@@ -67,7 +67,8 @@ def probe_paths(
     """
     tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
     local_probes: dict[bytes, list[bytes]] = {}
-    received, changed = set[bytes](), threading.Condition()
+    received = set[bytes]()
+    changed = threading.Condition()
 
     def receive(packet: PacketIn) -> None:
         token = token_of(packet.data)
@@ -76,7 +77,8 @@ def probe_paths(
                 received.add(token)
                 changed.notify()
 
-    waiting, deadline = deque(tokens), time.monotonic() + timeout
+    waiting = deque(tokens)
+    deadline = time.monotonic() + timeout
     with openflow.listening(Opcode.VLAN_PROBE, receive):
         while waiting and time.monotonic() < deadline:
             batch = [waiting.popleft() for _ in range(min(len(waiting), MAX_PROBES_PER_ROUND))]

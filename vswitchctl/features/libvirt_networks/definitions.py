@@ -49,7 +49,8 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
     def read(
         self, wanted: Mapping[str, ManagedLibvirtNetwork | None], inputs: SettingInputs
     ) -> dict[str, ManagedLibvirtNetwork | None]:
-        domains, uris = self._driver.read(), self._driver.uris
+        domains = self._driver.read()
+        uris = self._driver.uris
         networks = [network for network in wanted.values() if network is not None]
         observed: dict[str, ManagedLibvirtNetwork | None] = {
             obsolete.uuid: None
@@ -67,7 +68,8 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
     def apply(
         self, difference: Mapping[str, ManagedLibvirtNetwork | None], inputs: SettingInputs
     ) -> dict[str, Problem]:
-        driver, domains = self._driver, self._driver.read()
+        driver = self._driver
+        domains = self._driver.read()
         networks = [network for network in difference.values() if network is not None]
         problems = {
             network.uuid: Problem("pending", str(obstacle))

@@ -89,7 +89,8 @@ class DeviceMtus(HostSetting[str, Mtu]):
 
     def apply(self, difference: Mapping[str, Mtu | None], inputs: SettingInputs) -> dict[str, Problem]:
         present = read_mtus(difference)
-        sizes, raised = dict[str, int](), dict[str, _Original]()
+        sizes = dict[str, int]()
+        raised = dict[str, _Original]()
         for device, size in present.items():
             mtu = difference[device]
             sizes[device] = self._originals[device].size if mtu is None else self._size_for(device, mtu, size)

@@ -109,7 +109,8 @@ class JoinedNicReporter(Worker, Watcher):
         if not self.store.followed:  # In a cluster, the members delete the reservations that have been used.
             self.store.prune_recoveries()
         self._record_join_events(intent)
-        self._reported, self._coming = (domains, intent), arrivals
+        self._reported = (domains, intent)
+        self._coming = arrivals
         ends = (since + SETTLED for since in self._left.values() if since + SETTLED > started)
         return max(min(ends, default=started + SETTLED) - time.monotonic(), 0.0) if self._left else None
 
@@ -142,7 +143,8 @@ class JoinedNicReporter(Worker, Watcher):
         The first call records no events, because it sees the NICs that existed before the daemon started.
         """
         messages = self._describe_joins(self.host, intent)
-        previous_messages, self._told = self._told, messages
+        previous_messages = self._told
+        self._told = messages
         if previous_messages is None or previous_messages is messages:
             return
         for owner, message in messages.items():

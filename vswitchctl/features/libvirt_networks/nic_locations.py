@@ -63,10 +63,12 @@ class NicLocator:
         self._records = records
 
     def __call__(self, nic: JoiningNic) -> NicLocation:
-        key, records = (nic.domain, nic.mac), self._records
+        key = (nic.domain, nic.mac)
+        records = self._records
         topology, node, place = records.nodes.get(key, ("", "", ""))
         host = place or self._host
-        reporters, is_arriving = records.reporters.get(key, set()), (topology, node) in self._arriving
+        reporters = records.reporters.get(key, set())
+        is_arriving = (topology, node) in self._arriving
         has_left = self._host in reporters and self._has_left(nic.domain)
         is_away = host != self._host or is_arriving or has_left
         is_missing = (nic.domain, host) not in records.reported_vms and not is_arriving

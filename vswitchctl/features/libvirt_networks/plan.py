@@ -18,7 +18,8 @@ KIND = "libvirt-network"
 
 def plan_networks(plan: HostPlan) -> ResourcePlan:
     """Return the new and changed libvirt networks, and a warning for each network that libvirt refuses."""
-    domains, attempt = plan.domains, plan.settings.get(NetworkDefinitions, NO_ATTEMPT)
+    domains = plan.domains
+    attempt = plan.settings.get(NetworkDefinitions, NO_ATTEMPT)
     defined = {network.uuid: network for network in domains.networks}
     reachable_uris = [uri for uri in plan.libvirt_uris if uri not in domains.silent]
     changes = list[ChangeView]()

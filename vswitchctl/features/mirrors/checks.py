@@ -27,7 +27,8 @@ def _key_path(source: MirrorSource) -> Path:
 
 def check_mirrors(subject: Subject) -> Iterator[Issue]:
     """Check each sensor, and the mirrors that lead to the sensor."""
-    topology, sources_by_sensor = subject.topology, dict[str, list[MirrorSource]]()
+    topology = subject.topology
+    sources_by_sensor = dict[str, list[MirrorSource]]()
     for source in list_declared_mirrors(topology):
         if source.network in topology.networks:
             sources_by_sensor.setdefault(source.mirror.to, []).append(source)
@@ -58,7 +59,8 @@ def check_mirrors(subject: Subject) -> Iterator[Issue]:
 
 def _find_sensor_problems(subject: Subject, sensor: Sensor) -> Iterator[tuple[str, str]]:
     """Yield a message and a remedy for each other use of the sensor's interface or network."""
-    name, topology = sensor.interface.network, subject.topology
+    name = sensor.interface.network
+    topology = subject.topology
     users = [f"'{end}'" for end in subject.wires.attached[name] if end != sensor.end]
     users += [f"'{bridge}'" for bridge, network in subject.wires.linux_bridges if network == name]
     users += [
@@ -99,7 +101,8 @@ def _check_delivery(
     subject: Subject, mtus: Mapping[str, int], source: MirrorSource, sensor: Sensor
 ) -> Iterator[Issue]:
     """Check that copies reach the sensor. A port group is checked on all hosts that its VMs can use."""
-    topology, path = subject.topology, _key_path(source)
+    topology = subject.topology
+    path = _key_path(source)
     if source.is_group:
         hosts = topology.hosts or (HOME,)
         bridges = [subject.joining_bridges.choose(source.network, host) for host in hosts]

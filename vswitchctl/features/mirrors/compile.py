@@ -79,7 +79,8 @@ def _describe_port(source: _Source, ofport: int, shares_floods: bool) -> Mirrore
 
 def _list_senders(plan: ForwardingPlan, network: str, sources: Iterable[_Source]) -> Iterator[MirroredSender]:
     """Yield the source addresses of the packets that arrive in a network and have already been copied."""
-    tag, routers = plan.tags[network], plan.links.routers
+    tag = plan.tags[network]
+    routers = plan.links.routers
     for source in sources:
         if not (source.mirror.copies_outbound and source.is_connected):
             continue
@@ -93,7 +94,8 @@ def _describe_bridge(
     plan: ForwardingPlan, numbers: PortNumbers, bridge: str, sensor: Sensor, sources: Sequence[_Source]
 ) -> SwitchMirror | None:
     """Return the work of a bridge for a sensor, or None if the bridge has no port towards the sensor."""
-    sensor_port, network = numbers.get((bridge, sensor.end)), sensor.interface.network
+    sensor_port = numbers.get((bridge, sensor.end))
+    network = sensor.interface.network
     ofport = numbers.get((bridge, sensor.next_hops.get(bridge, "")), sensor_port)
     if ofport is None:
         return None

@@ -105,7 +105,8 @@ class MirrorObserver:
                     yield self._observe_sensor(snapshot, stored, part)
 
     def _observe_sensor(self, snapshot: HealthSnapshot, stored: Stored, sensor: Sensor) -> HealthView:
-        topology, entity = stored.topology, Section.INTERFACES.id(sensor.end)
+        topology = stored.topology
+        entity = Section.INTERFACES.id(sensor.end)
         view = partial(
             HealthView,
             topology=topology.name,

@@ -70,7 +70,8 @@ def find_mtu_problem(
     lost = (
         f"the mirror of {source.label} loses full-size packets: network '{source.network}' has MTU {needed}"
     )
-    places, tunnel_mtu = placement(topology), find_tunnel_mtu(topology)
+    places = placement(topology)
+    tunnel_mtu = find_tunnel_mtu(topology)
     if tunnel_mtu and needed > tunnel_mtu and len(set(map(places.get, sensor.path_from(bridge)))) > 1:
         return (
             f"{lost}, but the tunnel from bridge '{bridge}' to the sensor has MTU {tunnel_mtu}",

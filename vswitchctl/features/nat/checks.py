@@ -143,7 +143,8 @@ def addresses(subject: Subject) -> Iterator[Issue]:
         # Record the router that uses each address. NAT pools are small, so this dictionary stays small.
         owners: dict[int, str] = {}
         for name in names:
-            router, keys = topology.routers[name], dict[int, str]()
+            router = topology.routers[name]
+            keys = dict[int, str]()
             inner = _InnerSubnets(subject, router)
             for addresses, key in dict.fromkeys(outer_ranges(router)):
                 path: Path = ("routers", name, key)
@@ -202,7 +203,8 @@ class _OccupiedAddresses:
     def issues(self, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
         """Report NAT addresses that collide with an endpoint, next hop, network or broadcast address."""
         numbers = range(addresses.first, addresses.last + 1)
-        endpoints, edges = self._endpoints[network], self._edges[network]
+        endpoints = self._endpoints[network]
+        edges = self._edges[network]
         for number in filter(endpoints.__contains__, numbers):
             message = f"address {IPv4Address(number)} is already used by endpoint '{endpoints[number]}'"
             yield Issue(path, message, "change either the NAT address or the endpoint's address")
@@ -295,7 +297,8 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
         for network in shared
     }
     for placed in subject.interfaces:
-        network, host = placed.interface.network, places.get(split_end(placed.end)[0])
+        network = placed.interface.network
+        host = places.get(split_end(placed.end)[0])
         hosts = uplink_hosts.get(network)
         if hosts and host is not None and host not in hosts:
             yield Issue(

@@ -86,7 +86,8 @@ def _check_joining_target(subject: Subject, router: Router, reference: VmName, p
     The VM's network must be an inside network of the router, and must have an IPv4 subnet.
     """
     yield from reference_issues(subject, reference, path)
-    name, network = reference.network, subject.network(reference.network)
+    name = reference.network
+    network = subject.network(reference.network)
     if network is None:
         return
     if name not in router.networks:

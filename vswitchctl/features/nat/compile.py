@@ -26,7 +26,8 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
     """
     locations = []
     for network, hops in outer.items():
-        attached, lans = plan.paths[network].attached, plan.links.lans.get(network, {})
+        attached = plan.paths[network].attached
+        lans = plan.links.lans.get(network, {})
         translating = {(attached[hop.end], hop.mac) for hop in hops}
         for hop in hops:
             end, switch = ("", lans[hop.end]) if hop.end in lans else (hop.end, attached[hop.end])

@@ -321,7 +321,8 @@ def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat
         )
         if address is not None and targets:
             masks = tuple(port_masks([forward.port]))
-            protocol, by_address = PROTOCOLS[forward.protocol], forward.affinity == "client"
+            protocol = PROTOCOLS[forward.protocol]
+            by_address = forward.affinity == "client"
             yield ForwardNat(number, address, protocol, masks, targets, by_address=by_address)
 
 

@@ -103,7 +103,8 @@ class ExhaustedPorts:
                 and self._pools.get(owner, pools[owner]) == pools[owner]
                 and now - moment < EXHAUSTION_TIMEOUT
             }
-            self._dropped, self._pools = dropped, pools
+            self._dropped = dropped
+            self._pools = pools
             return tuple(routers[owner] for owner in sorted(self._since))
 
     def drop_ages(self) -> dict[Owner, float]:

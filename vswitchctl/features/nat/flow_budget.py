@@ -30,7 +30,8 @@ def count_forward_flows(forward: Forward) -> int:
 
 def _measure_forwards(topology: Topology) -> Usage:
     """Count the port forwarding flows on each host, and return the highest count."""
-    network_flows, forward_flows = Counter[str](), Counter[Path]()
+    network_flows = Counter[str]()
+    forward_flows = Counter[Path]()
     for name, router in topology.routers.items():
         for index, forward in enumerate(router.forwards):
             forward_flows["routers", name, "forwards", index] = flows = count_forward_flows(forward)
@@ -38,7 +39,8 @@ def _measure_forwards(topology: Topology) -> Usage:
     if not forward_flows:
         return Usage()
     # Count the port forwarding flows once per bridge, because each ingress bridge has a copy.
-    links, hosts = wires(topology), placement(topology)
+    links = wires(topology)
+    hosts = placement(topology)
     host_flows = Counter[str | None]()
     for network, flows in network_flows.items():
         for bridge in links.entry_bridges([network]):

@@ -109,7 +109,8 @@ def refuse_taken_addresses(check: HostCheck) -> None:
 
     A conflict that is already stored does not block other changes, because it may have turned out harmless.
     """
-    devices, read_host = check.facts.devices, cache(check.read_host_network)
+    devices = check.facts.devices
+    read_host = cache(check.read_host_network)
     taken = list(find_taken_addresses(check.whole_topology, devices, read_host))
     stored = find_taken_addresses(check.stored, devices, read_host) if taken and check.stored else ()
     known = {(claim.network, address) for claim, address, _ in stored}

@@ -93,10 +93,8 @@ def _check_against_max_rate(path: Path, profile: Qos) -> Iterator[Issue]:
         )
         yield Issue((*path, "min_rate"), message, f"set min_rate to at most {outbound_rate}")
     for inbound in (True, False):
-        burst, rate = (
-            _value_for_direction(profile.burst, inbound),
-            _value_for_direction(profile.max_rate, inbound),
-        )
+        burst = _value_for_direction(profile.burst, inbound)
+        rate = _value_for_direction(profile.max_rate, inbound)
         if burst is None:
             continue
         burst_path: Path = (*path, "burst")

@@ -66,7 +66,9 @@ def _check_queues(topology: Topology) -> Iterator[Issue]:
     }
     if not senders:
         return
-    count, enforced, overcommitted_ports = 0, set[str](), list[QueuedPort]()
+    count = 0
+    enforced = set[str]()
+    overcommitted_ports = list[QueuedPort]()
     receivers = {end: bridge for end, bridge in ends.items() if can_receive(end)}
     queued_by_uplink = dict[str, Container[str]]()
     for port in queued_ports(topology, may_be_kernel, senders, receivers):
@@ -138,7 +140,8 @@ def _warn_unenforced_by_nat(
         for name, router in topology.routers.items()
         if router.outside
     }
-    routers, unqueued = router_of(topology), list[str]()
+    routers = router_of(topology)
+    unqueued = list[str]()
     for end in senders if exits else ():
         interface = topology.interface(end)
         uplinks = exits.get(routers.get(interface.network, ""), ()) if interface else ()

@@ -73,9 +73,11 @@ def _build_port_limits(
     min_burst: int,
 ) -> PortLimits:
     storm = peer.storm if network is None else peer.storm.over(network.storm)
-    entity, frame = Section.NODES.id(end), 0
+    entity = Section.NODES.id(end)
+    frame = 0
     if isinstance(peer, Interface) and network is not None:
-        entity, frame = Section.INTERFACES.id(end), 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
+        entity = Section.INTERFACES.id(end)
+        frame = 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     profile = profile or Qos()
     return PortLimits(
         Owner(topology, entity),

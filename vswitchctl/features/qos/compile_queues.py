@@ -76,7 +76,8 @@ def _queues(
 
     with_incoming_vms, _ = expected(topology, local, host)
     ports = attachments(with_incoming_vms)
-    specs, remarks = {}, {}
+    specs = {}
+    remarks = {}
     for port in queued_ports(with_incoming_vms, on_kernel, attachments(local), ports):
         node = topology.nodes.get(port.end)
         # The default of Open vSwitch 3.1 is wrong for most link speeds (netdev_features_to_bps).

@@ -54,7 +54,8 @@ def refuse_uplink_queues(
     }
     if not ports:
         return
-    existing_qdiscs, link_speeds = qdiscs(), speeds(ports.keys())
+    existing_qdiscs = qdiscs()
+    link_speeds = speeds(ports.keys())
     queued = {
         device
         for key, spec in ovs.owned.ports.items()

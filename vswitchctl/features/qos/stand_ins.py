@@ -17,7 +17,9 @@ def with_stand_ins(subject: Subject) -> Topology:
     A stand-in is a node with the name 'NETWORK/GROUP'. On each bridge where VMs can join, it has one
     interface that sends and another that receives, because two VMs of a port group can send to each other.
     """
-    topology, nodes, links = subject.topology, dict[str, Node](), list[Link]()
+    topology = subject.topology
+    nodes = dict[str, Node]()
+    links = list[Link]()
     for group in subject.port_groups:
         profile = topology.qos.get(group.interface.qos or "")
         if profile is None or (profile.min_rate is None and profile.mechanism != "queue"):

@@ -31,7 +31,8 @@ def _limit_stage(context: Context, number: int) -> Stage | None:
 
     A trace cannot predict whether the meter would drop the packet, because that depends on the current rate.
     """
-    step, cause = context.walk.steps[number], context.cause(number)
+    step = context.walk.steps[number]
+    cause = context.cause(number)
     if cause is None or not any(action.startswith("meter:") for action in step.actions):
         return None
     end = entity_name(cause[0].entity)

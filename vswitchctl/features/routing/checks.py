@@ -269,7 +269,8 @@ def _check_next_hop(
 
     The topology must also show which endpoint or uplink leads to the next hop.
     """
-    topology, via = subject.topology, ip_address(route.via)
+    topology = subject.topology
+    via = ip_address(route.via)
     via_path: Path = (*path, "via")
     if via.version != ip_network(route.to).version:
         message = (
@@ -336,7 +337,8 @@ def _check_next_hop_location(
         for end in dict.fromkeys([*([owner] if owner is not None else []), *floating]):
             yield from _check_next_hop_port_security(subject, route, end, path)
         return
-    uplinks, lans = subject.uplinks.get(network, ()), subject.wires.lans.get(network, {})
+    uplinks = subject.uplinks.get(network, ())
+    lans = subject.wires.lans.get(network, {})
     if len({lans.get(uplink, uplink) for uplink in uplinks}) != 1:
         if uplinks:
             message = (
@@ -420,7 +422,8 @@ def _check_joining_paths(
 def _check_network_paths(
     subject: Subject, network: str, entries: Sequence[str], path: Path
 ) -> Iterator[Issue]:
-    topology, part = subject.topology, subject.partitions.part_of(network)
+    topology = subject.topology
+    part = subject.partitions.part_of(network)
     isolated = next((bridge for bridge in entries if part(bridge) != part(entries[0])), None)
     if isolated is not None and subject.wires.attached.get(network):
         message = f"routed network '{network}' has no path from bridge '{isolated}' to bridge '{entries[0]}'"

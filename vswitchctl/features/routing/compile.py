@@ -59,7 +59,8 @@ def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocatio
     """
     locations = []
     for network, hops in routing.outside_hops.items():
-        attached, lans = plan.paths[network].attached, plan.links.lans.get(network, {})
+        attached = plan.paths[network].attached
+        lans = plan.links.lans.get(network, {})
         resolved = {(attached[hop.uplink], hop.mac) for hop in hops if hop.asked is not None}
         for mac, hop in {hop.mac: hop for hop in hops}.items():
             end, switch = ("", lans[hop.uplink]) if hop.uplink in lans else (hop.uplink, attached[hop.uplink])
@@ -76,7 +77,8 @@ def _next_hops(
     by_bridge = defaultdict[str, list[NextHop]](list)
     for network, hops in routing.outside_hops.items():
         for hop in hops:
-            tag, bridge = plan.tags[network], plan.paths[network].attached[hop.uplink]
+            tag = plan.tags[network]
+            bridge = plan.paths[network].attached[hop.uplink]
             ofport = numbers.get((bridge, hop.uplink))
             if hop.asked is not None and ofport is not None:
                 version, address, gateway = hop.asked

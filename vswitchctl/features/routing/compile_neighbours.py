@@ -24,7 +24,8 @@ def endpoint_neighbours(
     items: Items, plan: ForwardingPlan, endpoints: Mapping[str, Mapping[str, Endpoint]]
 ) -> dict[int, list[Neighbour]]:
     """Return the IP-to-MAC mappings of the endpoints that are not in `plan`, keyed by VLAN tag."""
-    networks, tags = plan.topology.networks, plan.tags
+    networks = plan.topology.networks
+    tags = plan.tags
     return {
         tags[name]: items.get_group(name, _network_entries, networks[name], tags[name], members, plan.ends)
         for name, members in endpoints.items()

@@ -52,7 +52,8 @@ class NextHopProbes:
         """
         if network not in self._next_hops:
             return
-        topology, tag = self._topology, self._plan.tags[network]
+        topology = self._topology
+        tag = self._plan.tags[network]
         routers = dict.fromkeys(name for name, _ in self._next_hops[network])
         macs = {via: mac for name in routers for via, mac in declared_macs(topology.routers[name]).items()}
         uplinks_by_mac: dict[int, list[str]] = defaultdict(list)
@@ -101,7 +102,8 @@ class NextHopProbes:
 
         The connection may be direct or through a Linux bridge.
         """
-        paths, nodes = self._plan.paths[probe.network], self._topology.nodes
+        paths = self._plan.paths[probe.network]
+        nodes = self._topology.nodes
         switch = paths.attached.get(end, "")
         for bridge in sorted(self._plan.site.bridges):
             neighbour = paths.next_hop.get((bridge, switch), "")

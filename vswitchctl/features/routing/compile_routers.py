@@ -246,7 +246,8 @@ def _connected_routes(
     """Yield the routes of a NAT router to the subnets of its outside network."""
     if router.outside is None:
         return
-    tag, gateway = tags[router.outside], mac_number(topology.gateway_mac(router.outside))
+    tag = tags[router.outside]
+    gateway = mac_number(topology.gateway_mac(router.outside))
     for subnet, via in outer_routes(topology, router).items():
         prefix = int(subnet.network_address), subnet.prefixlen
         mac = mac_number(topology.nat_hop_mac(name, via))

@@ -63,7 +63,8 @@ def judge_next_hops(
         if probe.owner.topology in snapshot.intent:
             probes_by_hop[probe.owner, address_of(probe)].append(probe)
     for (owner, address), probes in probes_by_hop.items():
-        probe, host = probes[0], snapshot.host
+        probe = probes[0]
+        host = snapshot.host
         name = str((IPv4Address if probe.version == 4 else IPv6Address)(probe.address))
         view = partial(HealthView, topology=owner.topology, entity=owner.entity, kind="next-hop", name=name)
         error = next((errors[probe.bridge] for probe in probes if probe.bridge in errors), None)

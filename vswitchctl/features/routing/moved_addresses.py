@@ -101,7 +101,8 @@ def _interface_holders(
     topology: str, member: NetworkEndpoint, switch: str, shared: SharedRanges
 ) -> dict[Address, Holder]:
     name, key, node = member
-    end, interface = f"{name}:{key}", node.interfaces[key]
+    end = f"{name}:{key}"
+    interface = node.interfaces[key]
     mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology, "nodes": {name: node}}).endpoint_mac(end)
     holder = Holder(mac_number(mac), switch, end, interface.router)
     addresses = exclusive_addresses(end, map(host_range, interface.ip), shared)

@@ -39,7 +39,8 @@ class _BridgeProbes:
     """Tracks the unanswered next-hop probes of one bridge. Each method may raise Unreachable."""
 
     def __init__(self, openflow: OpenFlowDriver, bridge: str, probes: Collection[NextHopProbe]) -> None:
-        self._openflow, self._bridge = openflow, bridge
+        self._openflow = openflow
+        self._bridge = bridge
         self.waiting = {probe: tuple(reply_flows(probe)) for probe in probes}
         self._requests = {probe: request(probe) for probe in probes}
         self._packets_before, _ = self._read()
@@ -91,7 +92,8 @@ def probe_next_hops(
             errors[name] = error
     replied: set[Address] = set()
     began = next_request = time.monotonic()
-    deadline, interval = began + PROBE_TIMEOUT + COUNTER_DELAY, POLL_INTERVAL
+    deadline = began + PROBE_TIMEOUT + COUNTER_DELAY
+    interval = POLL_INTERVAL
     while bridges:
         now = time.monotonic()
         if next_request <= now < began + PROBE_TIMEOUT:

@@ -43,7 +43,8 @@ def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     """Summarize the trace steps of one routing decision. The first step is the route lookup."""
-    walk, first = context.walk, steps[0]
+    walk = context.walk
+    first = steps[0]
     # Skip inbound NAT packets, because the NAT section of the trace explains them.
     if leads_to(walk.steps[first], NAT_IN):
         return None
@@ -74,7 +75,8 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
 
 def _explain_router_drop(context: Context, number: int, router: str) -> str:
     """Explain why a router drops the packet at the trace step `number`."""
-    step, address = context.walk.steps[number], _destination_at(context, number)
+    step = context.walk.steps[number]
+    address = _destination_at(context, number)
     if step.table in (NEIGHBOUR.id, FLOATING.id):
         return (
             f"dropped: {router} knows no interface with address {address} in network "
@@ -100,13 +102,15 @@ def _explain_router_drop(context: Context, number: int, router: str) -> str:
 
 def _destination_at(context: Context, number: int) -> str:
     """Return the packet's destination address at a trace step, after any earlier NAT."""
-    fields, steps = context.packet.fields, context.walk.way_to(number)
+    fields = context.packet.fields
+    steps = context.walk.way_to(number)
     changed = [nat.after[0] for nat in context.walk.translations if nat.side == "dst" and nat.step in steps]
     return changed[-1] if changed else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
 def _explain_unrouted(drop: Drop) -> Decision:
-    source, fields = drop.source, drop.packet.fields
+    source = drop.source
+    fields = drop.packet.fields
     name = router_of(source.topology).get(source.network, "")
     router = drop.origins.rule_words(Owner(source.topology.name, Section.ROUTERS.id(name)), 0)
     address = fields.get("nw_dst") or fields.get("ipv6_dst", "")

@@ -14,7 +14,8 @@ def check_collectors(subject: Subject) -> Iterator[Issue]:
     """Check the number of collectors, and refuse a collector that is listed twice."""
     if subject.topology.sflow is None:
         return
-    path, collectors = ("sflow", "collectors"), subject.topology.sflow.collectors
+    path = ("sflow", "collectors")
+    collectors = subject.topology.sflow.collectors
     if not 1 <= len(collectors) <= MAX_COLLECTORS:
         message = f"the list has {len(collectors)} collectors"
         yield Issue(path, message, f"list 1 to {MAX_COLLECTORS} collectors, or remove 'sflow'")

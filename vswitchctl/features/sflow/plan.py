@@ -69,7 +69,8 @@ def _discloses_more(new: Topology, old: Topology) -> bool:
 
 def warn_of_missing_routes(plan: HostPlan) -> Iterator[str]:
     """Yield a warning if this host has a bridge of the topology, but no route to a collector."""
-    topology, bridges = plan.stored.topology, plan.desired.ovs.bridges.values()
+    topology = plan.stored.topology
+    bridges = plan.desired.ovs.bridges.values()
     if topology.sflow and any(bridge.sflow and bridge.owner.topology == topology.name for bridge in bridges):
         missing = [text for text in topology.sflow.collectors if not find_source_address(text)]
         if missing:

@@ -23,7 +23,8 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
 
-PROBE_PORTS, SYN = (49152, 443), 0x02
+PROBE_PORTS = (49152, 443)
+SYN = 0x02
 """The probe opens an HTTPS connection, which even a strict firewall usually lets out."""
 
 REMEMBERED_SECONDS: Final = 120.0

@@ -15,7 +15,8 @@ from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit
 
-FROM_ROUTER, TO_ROUTER = f"iifgroup {EXIT}", f"oifgroup {EXIT}"
+FROM_ROUTER = f"iifgroup {EXIT}"
+TO_ROUTER = f"oifgroup {EXIT}"
 _FAMILIES: Final = {4: "ip", 6: "ip6"}
 
 AFTER_FIREWALLS: Final = 1000

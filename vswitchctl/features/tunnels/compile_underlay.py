@@ -97,7 +97,8 @@ def _add_underlay_device(
     Only userspace tunnels need the bridge. The bridge uses the device's MAC address, so that it receives the
     tunnel packets.
     """
-    bridge, owner = underlay_bridge(device), sharing[0].owner
+    bridge = underlay_bridge(device)
+    owner = sharing[0].owner
     userspace_ends = [end for end in sharing if needs_bridge(end)]
     if userspace_ends:
         mac = "" if found is None else found.mac
@@ -143,7 +144,8 @@ def _has_address(device: Device, address: str) -> bool:
 
 def _pending_reason(one: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
     """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
-    place, device = _find_address_device(one, devices), devices.get(one.device)
+    place = _find_address_device(one, devices)
+    device = devices.get(one.device)
     is_elsewhere = place not in ("", one.device)
     if is_elsewhere and needs_bridge(one):
         problem = (

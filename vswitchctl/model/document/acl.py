@@ -18,7 +18,8 @@ from vswitchctl.model.document.value_types import (
 )
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 
-MAX_RULES, MAX_ACLS = 1000, 32
+MAX_RULES = 1000
+MAX_ACLS = 32
 """The maximum number of rules per ACL, and the maximum number of ACLs per interface.
 
 The limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
@@ -30,7 +31,8 @@ NUMBERED = {number: name for name, number in PROTOCOLS_WITH_PORTS.items()}
 """The names of the IP protocols that use ports, indexed by IANA protocol number."""
 ICMP_PROTOCOLS = ("icmp", "icmpv6")
 
-MLD_TYPES, ND_TYPES = (130, 131, 132, 143), (133, 134, 135, 136)
+MLD_TYPES = (130, 131, 132, 143)
+ND_TYPES = (133, 134, 135, 136)
 """The ICMPv6 types that are exempt from ACLs on the local link, because IPv6 cannot work without them.
 
 The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to router and neighbour discovery
@@ -55,7 +57,8 @@ def _parse_port(value: Any) -> int | str:
     match = re.fullmatch(r"(\d{1,5})(?:-(\d{1,5}))?", text)
     if match is None or isinstance(value, bool):
         raise ValueError(PORT_MEANT)
-    first, last = int(match[1]), int(match[2] or match[1])
+    first = int(match[1])
+    last = int(match[2] or match[1])
     if not first <= last <= 65535:
         raise ValueError(PORT_MEANT)
     return first if first == last else f"{first}-{last}"

@@ -59,7 +59,8 @@ def _parse_ports(value: object) -> object:
     match = _PORTS.fullmatch(value) if isinstance(value, str) else None
     if match is None:
         raise ValueError("a port must be a number or a range, e.g. 443 or '8000-8100'")
-    first, last = int(match[1]), int(match[2] or match[1])
+    first = int(match[1])
+    last = int(match[2] or match[1])
     if not 1 <= first <= last <= 65535:
         raise ValueError("ports must be between 1 and 65535, and a range must begin with the lower port")
     return str(first) if first == last else f"{first}-{last}"
@@ -206,7 +207,9 @@ HELPER_MARK_BIT = 7
 `model/state/conntrack.py` defines the lower bits.
 """
 
-FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
+FLOATING_RULE = 0x4000
+FORWARD_RULE = 0x6000
+SOURCE_RULE = 0x8000
 """The base rule numbers for floating IPs, port forwards and source NAT in flow cookies.
 
 For example, a router's second port forward has the rule number `FORWARD_RULE + 2`.

@@ -42,7 +42,8 @@ def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
         if type(node) is Bridge and node.switch is not None:
             switch = switches.get(node.switch)
             sessions = {**(switch.sessions if switch else {}), name: node.openflow or ""}
-            manager, address = node.host or _only_host(topology) or "", node.address or ""
+            manager = node.host or _only_host(topology) or ""
+            address = node.address or ""
             switches[node.switch] = RemoteSwitch(manager, node.ovsdb or "", address, sessions)
     return switches
 

@@ -215,11 +215,9 @@ else:
         keys = {"in": (kind | None, inbound), "out": (kind | None, outbound)}
         return create_model(name, __base__=BothWays, __doc__=BothWays.__doc__, **keys)
 
-    RateBothWays, BurstBothWays, PacketsBothWays = (
-        _ways("RateBothWays", Rate, patterns.RATE),
-        _ways("BurstBothWays", Burst, patterns.BURST),
-        _ways("PacketsBothWays", PacketRate, patterns.PACKETS),
-    )
+    RateBothWays = _ways("RateBothWays", Rate, patterns.RATE)
+    BurstBothWays = _ways("BurstBothWays", Burst, patterns.BURST)
+    PacketsBothWays = _ways("PacketsBothWays", PacketRate, patterns.PACKETS)
 
 Rates = Annotated[RateBothWays, _both_directions_validator(_parse_rate)]
 Bursts = Annotated[BurstBothWays, _both_directions_validator(_parse_burst)]

@@ -228,7 +228,8 @@ class Topology(Entity):
         links = list(self.links)
         for number, link in enumerate(links):
             for end, peer in link.ways:
-                lan, name = lans.get(peer), f"{peer}-{end}"
+                lan = lans.get(peer)
+                name = f"{peer}-{end}"
                 if lan and lan.interface and isinstance(nodes.get(end), Bridge) and name not in nodes:
                     nodes[name] = Uplink(
                         kind="uplink",

@@ -34,7 +34,8 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
     for model in set(map(type, entities)):
         instances = [entity for entity in entities if type(entity) is model]
         for declared in _keys_leading_to(model, "since") if issubclass(model, BaseModel) else ():
-            default, options = declared.default, declared.options
+            default = declared.default
+            options = declared.options
             values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
             items = _unpack(values) if declared.containers else values
             uses = (

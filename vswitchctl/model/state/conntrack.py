@@ -28,7 +28,11 @@ Count = Annotated[int, Field(ge=0, lt=1 << 64)]
 Labels = Annotated[int, Field(ge=0, lt=1 << 128)]
 
 
-ENDED, FROM_PORT, CARRIED, RENEWED, KNOWN = 1, 2, 4, 8, 16
+ENDED = 1
+FROM_PORT = 2
+CARRIED = 4
+RENEWED = 8
+KNOWN = 16
 """The bits that vswitchctl's flows set in the conntrack mark of a connection.
 
 - `ENDED` means that an ACL rule now denies the connection.
@@ -40,7 +44,8 @@ ENDED, FROM_PORT, CARRIED, RENEWED, KNOWN = 1, 2, 4, 8, 16
 See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
 """
 
-ASKED, TOLD = 32, 64
+ASKED = 32
+TOLD = 64
 """The conntrack mark bits that are used to recover a TCP connection that conntrack has lost.
 
 - `ASKED` means that the client was sent a probe to check whether the connection still exists.
@@ -154,7 +159,8 @@ class Connection(NamedTuple):
 
         NAT is detected if the reply direction is not the exact reverse of the original direction.
         """
-        original, reply = self.original, self.reply
+        original = self.original
+        reply = self.reply
         ids = (0, 0) if original.icmp is None or reply.icmp is None else (original.icmp[0], reply.icmp[0])
         source = (original.source, original.source_port, ids[0])
         destination = (original.destination, original.destination_port)

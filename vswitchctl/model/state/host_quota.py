@@ -25,7 +25,8 @@ def find_exceeded_quota(
     """
     if len(held) + len(new) <= MIN_QUOTA:
         return ""
-    kept, added = _parse(held), _parse(new)
+    kept = _parse(held)
+    added = _parse(new)
     spans = [sorted(_parse(text.split("-"))) for text in ranges]
     for subnet in (ip_network(text, strict=False) for text in subnets):
         first = subnet.version, int(subnet.network_address)

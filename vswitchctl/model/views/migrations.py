@@ -26,7 +26,8 @@ class Step(StrEnum):
 
     def __new__(cls, text: str, phase: Phase) -> Step:
         member = str.__new__(cls, text)
-        member._value_, member.phase = text, phase
+        member._value_ = text
+        member.phase = phase
         return member
 
     COMING = "coming", Phase.PREPARE
@@ -171,7 +172,8 @@ class MigrationView(View):
         """
         end_times = {step.phase: step.at_ms for step in sorted(self.steps, key=lambda step: step.at_ms)}
         end_times[Phase.PREPARE] = self.at(Step.HANDED_OVER) or end_times.get(Phase.PREPARE, 0)
-        durations, previous_end = {}, 0
+        durations = {}
+        previous_end = 0
         for phase in Phase:
             if phase in end_times:
                 durations[phase] = max(0, end_times[phase] - previous_end)

@@ -242,7 +242,8 @@ class TraceView(View):
     back: Way | None = None
 
 
-_BRIDGE, _FLOW = r"[^\s-]\S*", r"[a-z]\w*[=,]\S+"
+_BRIDGE = r"[^\s-]\S*"
+_FLOW = r"[a-z]\w*[=,]\S+"
 
 HARMLESS: Final = {
     "ofproto/trace": (_BRIDGE, _FLOW),

@@ -101,7 +101,8 @@ class RemoteCapture:
     def _open(self) -> httpx.Response:
         if hosts_before((0, 8, 0), [self.host], self._peers.registered()):
             raise Conflict(f"host '{self.host}' runs a release before 0.8.0", "upgrade that host")
-        path, content = f"{_PATH}/{self._stream.endpoint}", self._request.model_dump_json().encode()
+        path = f"{_PATH}/{self._stream.endpoint}"
+        content = self._request.model_dump_json().encode()
         try:
             with self._store.grant(GrantedRequest(self._peers.host, self.host, "POST", path)) as secret:
                 headers = {**_JSON_HEADERS, GRANT_HEADER: secret}
@@ -126,7 +127,8 @@ class RemoteCapture:
                 self.warn("the endpoint was on the host before the capture could connect")
             if self.error:
                 stream.note(f"the capture is connected to host '{self.host}' again")
-            self._remote_id, self.error = update.id, None
+            self._remote_id = update.id
+            self.error = None
             stream.add_packets(splitter.split(b64decode(update.pcap)))
             stream.add_drops(update.dropped - dropped)
             dropped = update.dropped

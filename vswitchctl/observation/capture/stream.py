@@ -86,13 +86,15 @@ class CaptureStream:
             self._muted_until = {text: end for text, end in self._muted_until.items() if end > now}
             if message not in self._muted_until:
                 self._warnings.append(message)
-            self._muted_until[message], self.is_complete = now + REPEAT_INTERVAL, False
+            self._muted_until[message] = now + REPEAT_INTERVAL
+            self.is_complete = False
             self._changed.notify_all()
 
     def finish(self, error: str = "") -> None:
         """Make the next update the last one."""
         with self._changed:
-            self._is_done, self._error = True, error
+            self._is_done = True
+            self._error = error
             self.is_complete &= not error
             self._changed.notify_all()
 

@@ -70,8 +70,10 @@ class Target:
 def find_target(intent: Intent, text: str, local_host: str) -> Target:
     """Return the interface with a name such as 'web1' or 'shop/web1:eth0'. Raises NotFound and UserError."""
     stored, end = _find_interface(intent, text)
-    topology, (node_name, interface) = stored.topology, split_end(end)
-    name, node = f"{topology.name}/{end}", topology.nodes[node_name]
+    topology = stored.topology
+    (node_name, interface) = split_end(end)
+    name = f"{topology.name}/{end}"
+    node = topology.nodes[node_name]
     host = placement(topology).get(node_name) or stored.home or local_host
     reachable_hosts = find_destination_hosts(topology, node_name) if may_move(node) else frozenset[str]()
     destinations = tuple(sorted(reachable_hosts - {host}))

@@ -61,7 +61,8 @@ class Attribution:
 
     def of_connection(self, connection: ConnectionView) -> ObservedTraffic:
         """Describe a conntrack entry."""
-        end, original = connection.interface, connection.original
+        end = connection.interface
+        original = connection.original
         inbound = connection.direction == "in" if connection.router else not connection.mark & FROM_PORT
         peer_address = original.source if inbound else original.destination
         peer = self._find_peer(end, peer_address)
@@ -82,7 +83,8 @@ class Attribution:
     def _find_rule(self, connection: ConnectionView, peer_address: str, inbound: bool) -> dict[str, Any]:
         """Return the fields that name the rule of a connection. Conntrack does not store the rule."""
         version, peer = parse_ip_address(peer_address)
-        name, original = connection.protocol, connection.original
+        name = connection.protocol
+        original = connection.original
         protocol = int(name) if name.isdecimal() else PROTOCOL_NUMBERS.get(name)
         interface = self._topology.interface(connection.interface)
         if interface is None or protocol is None or original.icmp_type not in (None, ECHO[version]):

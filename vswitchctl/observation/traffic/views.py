@@ -98,7 +98,8 @@ class TrafficService:
             for connection in self._read_connections(ConnectionQuery())
             if connection.topology in attributions and not connection.denied
         )
-        rows, ranks = [], Counter[str]()
+        rows = []
+        ranks = Counter[str]()
         for row in _ranked(counts):
             ranks[row.topology] += 1
             if ranks[row.topology] <= MAX_ALLOWED_ROWS:

@@ -76,7 +76,8 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
             former = old_interfaces.get(interface_name) or renamed_nics.get((node.tenant, interface_name))
             if former is None or set(former.ip) == set(interface.ip):
                 continue
-            end, is_vm = f"{name}:{interface_name}", isinstance(node, Vm)
+            end = f"{name}:{interface_name}"
+            is_vm = isinstance(node, Vm)
             consequence = _vm_consequence if is_vm else _namespace_consequence
             yield AddressChange(
                 name=name if is_vm and len(node.interfaces) == 1 else end,

@@ -81,7 +81,8 @@ class _Comparison:
 
     def changes(self) -> Iterator[DeclaredChange]:
         """Yield the changes of assertions, and then all others in the order of the document's sections."""
-        old, new = self._old, self._new
+        old = self._old
+        new = self._new
         subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
         skipped = {*SECTION_KINDS, "links", "acls", *(() if old and new else ("name",))}
         yield from self._assertions()
@@ -102,7 +103,8 @@ class _Comparison:
         for kind in ASSERTION_KINDS:
             old, new = (getattr(side and side.expect, kind, ()) for side in (self._old, self._new))
             for old_index, new_index in pair_unordered(old, new, attrgetter("ends_text")):
-                old_item, new_item = _item_at(old, old_index), _item_at(new, new_index)
+                old_item = _item_at(old, old_index)
+                new_item = _item_at(new, new_index)
                 path = Section.EXPECT.part(kind, _item_position(old_index, new_index))
                 subject = _Subject(
                     "assertion", f"{kind} {(new_item or old_item).ends_text}", "topology", path
@@ -131,7 +133,8 @@ class _Comparison:
 
     def _part_changes(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
         """Compare one collection of an object, such as a router's routes, and yield the changes."""
-        name, entity = owner.name, owner.entity
+        name = owner.name
+        entity = owner.entity
         if key == "interfaces":
             for part, old_part, new_part in _differing_entries(old, new, key):
                 end = f"{name}:{part}"

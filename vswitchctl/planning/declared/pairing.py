@@ -29,7 +29,8 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
 
     An old item and a new item form a pair if they have the same name.
     """
-    old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
+    old_indexes = list(range(len(old)))
+    new_indexes = list(range(len(new)))
     changed: list[Pair] = []
     # Pair the items by object identity, then by value, and then by name.
     # Identity is fastest, and works for most unchanged items (see topology/object_reuse.py).

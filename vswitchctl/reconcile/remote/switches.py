@@ -218,7 +218,8 @@ class RemoteSwitches(Watcher):
         if not self._remotes:
             return done
         with self._lock:
-            queued, self._pass_changes = self._pass_changes, []
+            queued = self._pass_changes
+            self._pass_changes = []
         for entry in queued:
             pass_changes.changes += entry.changes
             pass_changes.flows += entry.flows
@@ -317,7 +318,8 @@ class RemoteSwitches(Watcher):
         """
         connections = self._connect(place, switch, of)
         connections.loop.watch(self)
-        run, name = partial(self._run, place, connections.loop), f"reconcile-{place}"
+        run = partial(self._run, place, connections.loop)
+        name = f"reconcile-{place}"
         thread = threading.Thread(target=run, name=name, daemon=True)
         remote = self._remotes[place] = _Remote(connections, switch, thread, of, since=dict.fromkeys(of, 0))
         return remote
@@ -383,7 +385,8 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
 
     The result's field `gone` says whether the topology has stopped using the switch.
     """
-    stored, bridges = remote.parts.get(name), remote.of[name]
+    stored = remote.parts.get(name)
+    bridges = remote.of[name]
     generation = 0 if stored is None else stored.generation
     if last.number <= remote.since[name] and remote.loop.snapshot().hang is None:
         waiting = dict.fromkeys(bridges, f"the daemon has not checked switch {place} yet")

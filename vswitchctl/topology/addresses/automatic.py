@@ -148,7 +148,8 @@ def with_chosen_addresses(
     unassigned = list[tuple[str, Interface, str, SubnetPool]]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
     for end, interface in (item for item in automatic.items() if item[1].network in networks):
-        mac, group_by_pool = macs[end], networks[interface.network].group_by_pool
+        mac = macs[end]
+        group_by_pool = networks[interface.network].group_by_pool
         static_by_pool = group_by_pool(interface.declared_ip)
         previous_by_pool = group_by_pool(
             (*previous_addresses.of(end, interface, mac), *taken_by_mac[interface.network, mac])

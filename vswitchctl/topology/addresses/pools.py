@@ -165,8 +165,11 @@ class SubnetPool:
         `blocked` holds addresses that must never be assigned, such as the gateway address. If an interface
         already has a blocked address, the interface gets a new address.
         """
-        self._name, self._subnet, self._has_range = network, subnet, has_range
-        self._free, self._blocked = free, blocked
+        self._name = network
+        self._subnet = subnet
+        self._has_range = has_range
+        self._free = free
+        self._blocked = blocked
         self._next_try: dict[int, int] = {}
 
     @property
@@ -205,7 +208,8 @@ class SubnetPool:
         """
         size = self._free.size
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
-        position, visited = int.from_bytes(digest, "big") % max(size, 1), list[int]()
+        position = int.from_bytes(digest, "big") % max(size, 1)
+        visited = list[int]()
         while len(self._next_try) < size:
             if position not in self._next_try:
                 text = self._text(self._free[position])

@@ -62,7 +62,8 @@ class SpanSet:
 
 def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
     """Subtract the address ranges `holes` from `spans`, and return the remaining ranges in order."""
-    remaining, all_holes = list[Span](), SpanSet(holes)
+    remaining = list[Span]()
+    all_holes = SpanSet(holes)
     for span in SpanSet(spans).spans:
         first = span.first
         for hole in all_holes.overlapping(span):
@@ -82,7 +83,8 @@ class AddressSequence:
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
-        self._spans, self._skipped = spans, skipped
+        self._spans = spans
+        self._skipped = skipped
         sizes = (span.last - span.first + 1 - len(self._skipped_in(span)) for span in spans)
         self._starts = list(accumulate(sizes, initial=0))
         self.size = self._starts[-1]
@@ -97,7 +99,8 @@ class AddressSequence:
 
     def __getitem__(self, position: int) -> int:
         number = bisect_right(self._starts, position) - 1
-        span, offset = self._spans[number], position - self._starts[number]
+        span = self._spans[number]
+        offset = position - self._starts[number]
         indexes = self._skipped_in(span)
 
         def count_free_below(index: int) -> int:

@@ -90,7 +90,8 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
     """
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
-        name, network = placed.interface.network, subject.network(placed.interface.network)
+        name = placed.interface.network
+        network = subject.network(placed.interface.network)
         keys = dict.fromkeys([(name, text.partition("/")[0]) for text in placed.interface.ip], placed.end)
         is_unique = len(keys) == len(placed.interface.ip) and seen.keys().isdisjoint(keys)
         if is_unique and network is not None and _are_inside(placed.interface.ip, network.subnets):
@@ -166,7 +167,8 @@ def check_subnets_disjoint(subject: Subject) -> Iterator[Issue]:
     for name, network in subject.topology.networks.items():
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
-            first, last = int(subnet.network_address), int(subnet.broadcast_address)
+            first = int(subnet.network_address)
+            last = int(subnet.broadcast_address)
             tenants.setdefault((network.tenant, subnet.version), []).append((first, -last, name, number))
     order = {name: position for position, name in enumerate(subject.topology.networks)}
     for (tenant, _), subnets in tenants.items():
@@ -183,10 +185,8 @@ def _build_overlap_issue(
     subject: Subject, tenant: str, earlier: tuple[str, int], later: tuple[str, int]
 ) -> Issue:
     networks = subject.topology.networks
-    subnet, overlapped = (
-        networks[later[0]].subnets[later[1]],
-        networks[earlier[0]].subnets[earlier[1]],
-    )
+    subnet = networks[later[0]].subnets[later[1]]
+    overlapped = networks[earlier[0]].subnets[earlier[1]]
     message = (
         f"subnet {subnet} overlaps subnet {overlapped} of network '{earlier[0]}', and both subnets belong to "
         f"tenant '{tenant}'"
@@ -296,10 +296,8 @@ def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str
     addresses = [
         ipaddress.ip_interface(text) for interface in node.interfaces.values() for text in interface.ip
     ]
-    own_addresses, on_link = (
-        {address.ip for address in addresses},
-        SubnetIndex(address.network for address in addresses),
-    )
+    own_addresses = {address.ip for address in addresses}
+    on_link = SubnetIndex(address.network for address in addresses)
     seen: set[str] = set()
     for number, route in enumerate(node.routes):
         path: Path = ("nodes", name, "routes", number)
@@ -313,7 +311,8 @@ def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str
                 ),
             )
         seen.add(route.to)
-        via, to = ipaddress.ip_address(route.via), _network(route.to)
+        via = ipaddress.ip_address(route.via)
+        to = _network(route.to)
         if via.version != to.version:
             remedy = (
                 "write '::/0' for the IPv6 default route"
@@ -354,7 +353,8 @@ def _suggest_next_hop(own: list[AnyInterface], version: int) -> str:
 def check_mtus(subject: Subject) -> Iterator[Issue]:
     path_mtus = network_mtus(subject.topology) if not subject.lacks("hosts") else {}
     for placed in subject.interfaces:
-        name, mtu = placed.interface.network, placed.interface.mtu
+        name = placed.interface.network
+        mtu = placed.interface.mtu
         network = subject.network(name)
         if network is None or mtu is None:
             continue

@@ -53,7 +53,8 @@ class EndpointIndex:
 
     def __init__(self, topology: Topology, previous: EndpointIndex | None = None) -> None:
         self.topology = topology
-        nodes, infrastructure = dict[str, Namespace | Vm](), dict[str, Node]()
+        nodes = dict[str, Namespace | Vm]()
+        infrastructure = dict[str, Node]()
         for name, node in topology.nodes.items():
             if type(node) is Vm or isinstance(node, Namespace):
                 nodes[name] = node

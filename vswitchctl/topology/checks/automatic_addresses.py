@@ -47,7 +47,8 @@ def physical_networks(topology: Topology) -> set[str]:
     A network qualifies if it is connected to a physical LAN. Tagged VLANs that have a virtual router are
     excluded, because they are assumed to connect only the hypervisors.
     """
-    names, routed = set[str](), router_of(topology)
+    names = set[str]()
+    routed = router_of(topology)
     for node in topology.nodes.values():
         if isinstance(node, Uplink):
             names.update(name for name in node.trunk if name not in routed)

@@ -55,7 +55,8 @@ class ChangedLayoutCheck:
         yield from remaining
 
     def _has_same_issues(self, last: _ValidLayout, new: EndpointIndex) -> bool:
-        before, after = last.endpoints.topology, new.topology
+        before = last.endpoints.topology
+        after = new.topology
         is_unchanged = new.has_same_context and not new.changed
         if is_unchanged and list(before.nodes) == list(after.nodes) and before.links == after.links:
             return True

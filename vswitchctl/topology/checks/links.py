@@ -87,7 +87,8 @@ def check_link_kinds(subject: Subject) -> Iterator[Issue]:
 
 
 def _check_link_kind(wired: WiredLink) -> Iterator[Issue]:
-    a, b = wired.a, wired.b
+    a = wired.a
+    b = wired.b
     if wired.link.kind == "vlan":
         return  # Skip VLAN links, which `checks/vlan_interfaces.py` validates.
     first, second = wired.link.ends

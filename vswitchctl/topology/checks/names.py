@@ -67,7 +67,8 @@ def check_device_names(subject: Subject) -> Iterator[Issue]:
         problem = None
         path: Path = ("nodes", name)
         if isinstance(node, LinuxBridge) and node.device is not None:
-            problem, path = device_problem(node.device), (*path, "device")
+            problem = device_problem(node.device)
+            path = (*path, "device")
             if not node.external:
                 problem = "only an external Linux bridge can have this key", "name the node after the device"
         elif isinstance(node, Bridge | LinuxBridge):

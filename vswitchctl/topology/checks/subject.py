@@ -181,7 +181,8 @@ class Subject:
 
         If a change affects only ACLs and groups, return only the changed groups.
         """
-        groups, changed = self.topology.groups, self.changed_policy
+        groups = self.topology.groups
+        changed = self.changed_policy
         if changed is None:
             return groups
         return {name: group for name, group in groups.items() if ("groups", name) in changed}

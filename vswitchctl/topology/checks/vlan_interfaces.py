@@ -44,7 +44,8 @@ def check_vlan_links(subject: Subject) -> Iterator[Issue]:
                 )
                 yield Issue(wired.path, message, f"link interface '{carrier}' to a node with 'kind: bridge'")
     for placed in subject.interfaces:
-        name, end = str(placed.path[-1]), placed.end
+        name = str(placed.path[-1])
+        end = placed.end
         if end not in switches and carrier_of(end) in switches and not tag_of(name):
             message = (
                 f"interface name '{name}' specifies an invalid VLAN tag for parent interface "

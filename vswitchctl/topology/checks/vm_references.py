@@ -32,7 +32,8 @@ def endpoint_issues(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
 
 def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Issue]:
     """Check that a `NETWORK/DOMAIN` reference has a valid domain name and a network that VMs can join."""
-    text, domain = f"{name.network}/{name.domain_name}", name.domain_name
+    text = f"{name.network}/{name.domain_name}"
+    domain = name.domain_name
     if re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text) and not subject.network(name.network):
         remedy = (
             "in a group, write the subnet under the key 'addresses'. In an ACL rule, use the key 'cidr'. "

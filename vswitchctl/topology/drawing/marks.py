@@ -119,7 +119,8 @@ class Drawing:
 
     def attached(self, switch: str) -> tuple[Attached, ...]:
         """Return the endpoints and uplinks that are linked to a switch, in the order of the topology file."""
-        switches, attachments = self.switches(), []
+        switches = self.switches()
+        attachments = []
         for link in self.topology.links:
             for end, peer in link.ways:
                 if peer == switch and end not in switches:

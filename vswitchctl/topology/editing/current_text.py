@@ -99,9 +99,11 @@ def _current_data(written: Data, stored: Topology) -> Data:
         meaning = meaning_of(written)
         if _describes(meaning, stored):
             break
-        old, new = _long_form(meaning, written), _long_form(_file_part(stored, meaning), written)
+        old = _long_form(meaning, written)
+        new = _long_form(_file_part(stored, meaning), written)
         _leave_tenant_implied(written, old, new)
-        old_links, new_links = old.pop("links", []), new.pop("links", [])
+        old_links = old.pop("links", [])
+        new_links = new.pop("links", [])
         written = carry_links(carry_over(written, old, new), old_links, new_links)
     return written
 

@@ -28,7 +28,8 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
         if edit.op == "move" and not has_moved:
             # An item that changes and moves in one splice is not recognized, and would leave its comments
             # behind. A form moves only one item, and a splice for each move would be slow.
-            text, has_moved = splice(text, data), True
+            text = splice(text, data)
+            has_moved = True
         try:
             mark(edit.value, Place(""), len(edit.path))
         except ValueError:

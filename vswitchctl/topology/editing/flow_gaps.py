@@ -31,7 +31,8 @@ def join_entries(
 
     Each entry is given as its former index, which is None for a new entry, and its text.
     """
-    text, count = layout.text, len(node.entries)
+    text = layout.text
+    count = len(node.entries)
     starts = [*(entry.start for entry in node.entries), node.end - 1]
     ends = [node.inside, *(entry.end for entry in node.entries)]
     gaps = [_read_gap(text[end:start]) for end, start in zip(ends, starts, strict=True)]

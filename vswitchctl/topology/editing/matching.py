@@ -24,12 +24,14 @@ def find_origins(old: Sequence[Any], new: Sequence[Any]) -> list[int | None]:
 
     An item can have moved, or it can have changed in its place.
     """
-    old_prints, new_prints = list(map(fingerprint, old)), list(map(fingerprint, new))
+    old_prints = list(map(fingerprint, old))
+    new_prints = list(map(fingerprint, new))
     origins: list[int | None] = [None] * len(new)
     differences = []
     unmatched = defaultdict[str, deque[int]](deque)
     for tag, *bounds in SequenceMatcher(None, old_prints, new_prints, autojunk=False).get_opcodes():
-        before, after = range(*bounds[:2]), range(*bounds[2:])
+        before = range(*bounds[:2])
+        after = range(*bounds[2:])
         if tag == "equal":
             origins[after.start : after.stop] = before
             continue

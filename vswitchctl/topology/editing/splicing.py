@@ -142,7 +142,8 @@ class _Splicer:
 
     def _replaced(self, entry: Entry, value: Any) -> str:
         """Return the text of an entry whose new value is written behind its key or its dash."""
-        node, text = entry.node, self._text
+        node = entry.node
+        text = self._text
         self._displaced += self._layout.comments(entry.start, node.end)
         label = text[entry.start : node.start]
         if node.kind == "block" or node.start == node.end or "\n" in label:
@@ -155,7 +156,8 @@ class _Splicer:
         entries = node.entries
         indent = " " * self._layout.column(entries[0].start)
         origins = [wanted.origin for wanted in plan]
-        kept, staying = set(origins), unmoved(range(len(entries)), origins)
+        kept = set(origins)
+        staying = unmoved(range(len(entries)), origins)
         # Each entry that stays is followed by the new and the moved entries behind it. -1 is the top.
         runs = defaultdict[int, list[_Wanted]](list)
         leader = -1
@@ -181,14 +183,16 @@ class _Splicer:
         if origin is None:
             return "".join(f"{indent}{line}\n" for line in self._new_lines(parent, wanted, neighbour.node))
         entry = parent.entries[origin]
-        outer, self._displaced = self._displaced, []
+        outer = self._displaced
+        self._displaced = []
         body = self._kept(entry, value)
         if body is None and key is not None and (has_records(value) or self._is_section(parent, value)):
             self._displaced += self._layout.comments(entry.start, entry.node.end)
             first, *rest = self._new_lines(parent, wanted, entry.node)
             body = f"\n{indent}".join((first + self._text[entry.node.end : entry.end], *rest))
         body = body or self._replaced(entry, value)
-        comments, self._displaced = self._displaced, outer
+        comments = self._displaced
+        self._displaced = outer
         head = self._text[entry.head : entry.start - len(indent)] if entry.head < entry.start else ""
         return head + "".join(f"{indent}{line}\n" for line in (*comments, body))
 

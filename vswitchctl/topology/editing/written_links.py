@@ -21,7 +21,8 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     if Counter(map(fingerprint, old)) == Counter(map(fingerprint, new)):
         return written
     listed = as_list(written.get("links"))
-    remaining, old_identities = dict(zip(_identities(new), new, strict=True)), _identities(old)
+    remaining = dict(zip(_identities(new), new, strict=True))
+    old_identities = _identities(old)
     entries = [
         carry_over(entry, link, remaining.pop(identity), ("links", index))
         for index, (entry, link, identity) in enumerate(zip(listed, old, old_identities, strict=False))
@@ -77,7 +78,8 @@ def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> t
     has_own_keys = any(KEY in interface for interface in interfaces.values())
     if not (prefers_keys or has_own_keys or KEY in node):
         return node, links
-    bridges, long_links = dict[str, str](), []
+    bridges = dict[str, str]()
+    long_links = []
     for link in links:
         name = split_end(_interface_end(link))[1]
         if link.keys() == {"ends"} and ":" in link["ends"][0] and name in interfaces:

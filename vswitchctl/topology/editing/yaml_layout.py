@@ -98,7 +98,8 @@ class Layout:
         self._scanned = end
 
     def _read(self, event: Any, events: Iterator[Any]) -> Node:
-        start, end = event.start_mark.index, event.end_mark.index
+        start = event.start_mark.index
+        end = event.end_mark.index
         if isinstance(event, yaml.AliasEvent):
             return Node("alias", self._anchors[event.anchor or ""], start, end, event.anchor)
         if isinstance(event, yaml.ScalarEvent):
@@ -155,7 +156,8 @@ class Layout:
         while index and self._line_end(above := self._comments[index - 1]) == head - 1:
             if not self.starts_line(above):
                 break
-            head, index = above - self.column(above), index - 1
+            head = above - self.column(above)
+            index = index - 1
         return head
 
 

@@ -55,7 +55,8 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
 def is_foreign(graph: AttributedGraph, source: Source) -> bool:
     """Report an error and return True if the graph does not describe a vswitchctl topology."""
     if graph.hyperedges:
-        line, what = graph.hyperedges[0].attributes.place.line, "<hyperedge> elements are not supported"
+        line = graph.hyperedges[0].attributes.place.line
+        what = "<hyperedge> elements are not supported"
         source.error(
             line,
             (),

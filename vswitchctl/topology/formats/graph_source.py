@@ -95,7 +95,8 @@ def _node_names_by_id(graph: AttributedGraph, source: Source) -> dict[str, str]:
         if name in places:
             source.twice(f"node {shown(name)}", (places[name], place), ("nodes", name))
             continue
-        names[identifier], places[name] = name, place
+        names[identifier] = name
+        places[name] = place
     return names
 
 
@@ -183,7 +184,8 @@ def _declare_tenants_and_networks(data: MarkedDict, nodes: MarkedDict) -> None:
 
     The added sections declare the tenants and networks that the nodes refer to.
     """
-    tenants, networks = MarkedDict(data.place), MarkedDict(data.place)
+    tenants = MarkedDict(data.place)
+    networks = MarkedDict(data.place)
     for node in nodes.values():
         if not isinstance(node, MarkedDict) or not isinstance(tenant := node.get("tenant", ""), str):
             continue

@@ -162,7 +162,8 @@ class _Reader:
         if items:
             self.take(",", "a comma")
             self.peek()
-        depth, place = len(self.stack), self.place
+        depth = len(self.stack)
+        place = self.place
         value = self._value()
         items.put(value, place)
         return len(self.stack) == depth and self.peek() == "]"
@@ -183,7 +184,8 @@ class _Reader:
         self.keys[-1] = (key, place)
         self.take(":", "a colon")
         self.peek()
-        depth, value_place = len(self.stack), self.place
+        depth = len(self.stack)
+        value_place = self.place
         if key in pairs:
             self.source.twice(f"key {shown(key)}", (pairs.places[key], place), self.path())
         value = self._value()

@@ -43,7 +43,8 @@ def detect_lab_program(data: Any) -> Program | None:
     lab = data.get("topology")
     if isinstance(lab, MarkedDict) and isinstance(lab.get("nodes"), MarkedDict):
         return "containerlab"
-    nodes, links = data.get("nodes"), data.get("links")
+    nodes = data.get("nodes")
+    links = data.get("links")
     settings = _section_values(nodes)
     is_topology = (
         not _TOPOLOGY_KEYS.isdisjoint(data) or _any_has_key(settings, "kind") or _any_has_key(links, "ends")

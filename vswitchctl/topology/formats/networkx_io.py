@@ -47,7 +47,8 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
     preserves the order of the links.
     """
     data = plain(topology)
-    nodes, links = data.pop("nodes", {}), data.pop("links", [])
+    nodes = data.pop("nodes", {})
+    links = data.pop("links", [])
     import networkx as nx
 
     graph = nx.MultiGraph(**data)

@@ -31,7 +31,8 @@ def _restore_spaces(value: str, typed: str) -> str:
     """Restore the Unicode spaces in a YAML value, which were replaced with ASCII spaces for parsing."""
     if not _ODD_SPACE.search(typed):
         return value
-    characters, search_start = [], 0
+    characters = []
+    search_start = 0
     for character in value:
         position = search_start
         while position < len(typed) and typed[position] != character:

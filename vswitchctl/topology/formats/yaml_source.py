@@ -354,7 +354,8 @@ class _Composer:
         frame.key = value if value is _DROPPED or isinstance(value, str) else str(value)
 
     def _pair(self, frame: _Frame, container: MarkedDict, value: Any, place: Place) -> None:
-        key, key_place = frame.key, frame.key_place or place
+        key = frame.key
+        key_place = frame.key_place or place
         if key is _DROPPED:
             pass
         elif key == "<<":

@@ -74,7 +74,8 @@ def _choose_members_to_remove(pairs: Collection[tuple[str, str]]) -> set[str]:
 
     The bridges with the most failed tunnels are chosen first.
     """
-    remaining, chosen = set(pairs), set[str]()
+    remaining = set(pairs)
+    chosen = set[str]()
     while remaining:
         counts = Counter(member for pair in remaining for member in pair)
         worst = min(counts, key=lambda member: (-counts[member], member))

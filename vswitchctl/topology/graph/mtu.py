@@ -212,7 +212,8 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
     declared = {name: network.mtu for name, network in topology.networks.items()}
     if tunnels is None:
         return declared
-    routers, router_hosts = router_of(topology), defaultdict[str, set[str]](set)
+    routers = router_of(topology)
+    router_hosts = defaultdict[str, set[str]](set)
     for name, router in routers.items():
         # Tolerate an unknown network, because this code also runs on invalid topologies.
         router_hosts[router].update(tunnels.hosts.get(name, ()))

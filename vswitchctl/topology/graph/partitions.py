@@ -88,7 +88,8 @@ class Partitions:
         A fully connected network has one group. Open vSwitch bridges that only carry transit traffic are not
         listed.
         """
-        part, partitions = self.part_of(network), defaultdict[int, set[str]](set)
+        part = self.part_of(network)
+        partitions = defaultdict[int, set[str]](set)
         for end, switch in self._links.attached.get(network, {}).items():
             number = part(switch)
             if number is not None:

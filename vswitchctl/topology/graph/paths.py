@@ -210,7 +210,8 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     attached: dict[str, dict[str, str]] = {network: {} for network in topology.networks}
     entries = defaultdict[str, set[str]](set)
     switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCH_TYPES}
-    switches, trunks = sorted(switch_nodes), []
+    switches = sorted(switch_nodes)
+    trunks = []
     bridges = {name for name, node in switch_nodes.items() if type(node) is Bridge}
     for link in topology.links:
         a, b = link.ends
@@ -224,7 +225,8 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
             trunks.append((*pair(a, b), link.cost))
         for end, peer in ((a, b), (b, a)):
             if peer in switch_nodes:
-                switch, networks = switch_nodes[peer], _networks(topology, end)
+                switch = switch_nodes[peer]
+                networks = _networks(topology, end)
                 for network in networks:
                     attached.setdefault(network, {})[end] = peer
                 if isinstance(switch, Bridge):
@@ -347,7 +349,8 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
     """Compute the paths between the switches of a network. The result lists no endpoints or uplinks."""
     if _is_one_bridge(shape) and not shape.uplinks:
         return Forwarding({}, {}, frozenset(), frozenset(), shape.receiving.intersection(shape.switches))
-    graph, entries = _build_graph(shape), shape.entries
+    graph = _build_graph(shape)
+    entries = shape.entries
     uplinks = _choose_uplinks(shape.uplinks, shape.failed)
     lans = set(filter(is_lan, graph))
     forest = spanning_forest(graph)

@@ -86,7 +86,8 @@ def unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph
     The graph is the broadcast tree plus shortcuts between Open vSwitch bridges. A shortcut may not bypass a
     physical LAN in the spanning tree.
     """
-    linux, part = find_linux_bridges(graph, graph), split_forest_at_lans(forest)
+    linux = find_linux_bridges(graph, graph)
+    part = split_forest_at_lans(forest)
     paths = graph_type()()
     paths.add_nodes_from(graph)
     paths.add_edges_from(

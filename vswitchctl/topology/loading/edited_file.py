@@ -104,7 +104,8 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
 
     Return None if anything else changed, or if the edit causes an error or a warning.
     """
-    old_text, topology = last.text, last.document.topology
+    old_text = last.text
+    topology = last.document.topology
     if any(line_break in old_text or line_break in text for line_break in _UNICODE_LINE_BREAKS):
         return None
     start, suffix_length = _common_prefix_and_suffix(old_text, text)

@@ -114,7 +114,8 @@ def _explain_too_long(details: ErrorDetails) -> ErrorExplanation:
 def _explain_too_short(details: ErrorDetails) -> ErrorExplanation:
     needed = details.get("ctx", {}).get("min_length")
     example = f", for example {_example(details['loc'])}" if details["loc"][-1] == "to" else ""
-    key, count = _last_key(details), details.get("ctx", {}).get("actual_length")
+    key = _last_key(details)
+    count = details.get("ctx", {}).get("actual_length")
     if count == 1:
         return f"key {key} has 1 entry, but the minimum is {needed}", f"add an entry{example}", ()
     return f"key {key} has {count} entries, but the minimum is {needed}", f"add an entry{example}", ()
@@ -204,7 +205,8 @@ def _explain_invalid_choice(details: ErrorDetails) -> ErrorExplanation:
 
 
 def _explain_unknown_kind(details: ErrorDetails) -> ErrorExplanation:
-    tag, all_kinds = details["input"].get("kind"), f"the kinds are {', '.join(NODE_KINDS)}"
+    tag = details["input"].get("kind")
+    all_kinds = f"the kinds are {', '.join(NODE_KINDS)}"
     if not isinstance(tag, str):
         return f"the value of 'kind' must be a string, but found {kind_of(tag)}", all_kinds, ("kind",)
     similar = "host-port" if tag == "host" else nearest(tag, NODE_KINDS)
@@ -237,7 +239,8 @@ NAT_REMEDY: Final = (
 
 
 def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
-    value, error_text = details["input"], str(details.get("ctx", {}).get("error", details["msg"]))
+    value = details["input"]
+    error_text = str(details.get("ctx", {}).get("error", details["msg"]))
     problem, _, remedy = error_text.partition("; ")
     if isinstance(value, Mapping):
         return problem, remedy, ()

@@ -79,7 +79,9 @@ def check_shape(data: Any, place: Place) -> Shape:
         return Shape(None, [Finding("error", place.file, place.line or 1, "", message, remedy)])
     data = _without_nulls(data)
     findings = _find_misplaced_booleans(data, place)
-    remaining_data, broken, links = data, set[str](), list(range(_length(data.get("links"))))
+    remaining_data = data
+    broken = set[str]()
+    links = list(range(_length(data.get("links"))))
     for _ in range(_MAX_VALIDATION_PASSES):
         try:
             topology = Topology.model_validate(remaining_data)
@@ -140,7 +142,8 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
     remedies = _suggest_boolean_fixes(data, misplaced) if misplaced else {}
     findings = []
     for path, value in misplaced.items():
-        position, word = place_of(data, path, place), str(value).lower()
+        position = place_of(data, path, place)
+        word = str(value).lower()
         remedy = remedies.get(path, f'write "{word}" in quotes if you mean a string')
         message = f"this key does not accept a boolean such as {word}"
         findings.append(Finding("error", position.file, position.line, path_text(path), message, remedy))

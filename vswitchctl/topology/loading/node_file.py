@@ -45,7 +45,8 @@ def load_node(
         )
     if data is None or source.findings:
         raise InvalidTopology(sort_findings(source.findings))
-    topology_data, nodes = MarkedDict(source.place), MarkedDict(source.place)
+    topology_data = MarkedDict(source.place)
+    nodes = MarkedDict(source.place)
     place = data.place if isinstance(data, MarkedDict) else source.place
     nodes.put(name, data, place)
     topology_data.put("name", "node", source.place)

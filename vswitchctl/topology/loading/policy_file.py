@@ -80,7 +80,8 @@ def _extract_entry(data: Any, section: str, name: str) -> Any:
 
 def _wrap_in_topology(data: Any, section: str, name: str, place: Place) -> MarkedDict:
     """Wrap one ACL or group in a minimal topology, so that the model can validate it."""
-    entries, topology_data = MarkedDict(place), MarkedDict(place)
+    entries = MarkedDict(place)
+    topology_data = MarkedDict(place)
     entries.put(name, data, place)
     topology_data.put("name", "entry", place)
     topology_data.put(section, entries, place)

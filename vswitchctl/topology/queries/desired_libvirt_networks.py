@@ -37,7 +37,8 @@ def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, Man
 
 @derived(*GRAPH)
 def _networks_on(topology: Topology, host: str) -> dict[Owner, ManagedLibvirtNetwork]:
-    mtus, bridges = network_mtus(topology), JoiningBridges(topology)
+    mtus = network_mtus(topology)
+    bridges = JoiningBridges(topology)
     place = host if topology.hosts else HOME
     return {
         Owner(topology.name, Section.NETWORKS.id(network)): ManagedLibvirtNetwork(

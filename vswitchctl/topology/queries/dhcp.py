@@ -87,7 +87,8 @@ def build_reservation(end: str, interface: Interface, mac: str) -> Reservation:
 
 def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]:
     """Remove duplicate host names from a network's DHCP reservations. The first node keeps the name."""
-    name_owners, unique = dict[str, str](), []
+    name_owners = dict[str, str]()
+    unique = []
     for entry in entries:
         node = split_end(entry.end)[0]
         unique.append(entry if name_owners.setdefault(entry.name, node) == node else entry._replace(name=""))

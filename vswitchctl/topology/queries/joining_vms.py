@@ -40,7 +40,8 @@ class JoiningBridges:
 
     @cached_property
     def _bridges_by_host(self) -> Mapping[str, list[str]]:
-        places, bridges = placement(self._topology), defaultdict[str, list[str]](list)
+        places = placement(self._topology)
+        bridges = defaultdict[str, list[str]](list)
         for name, node in self._topology.nodes.items():
             if type(node) is Bridge and node.switch is None and name in places:
                 bridges[places[name]].append(name)

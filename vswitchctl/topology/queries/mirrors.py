@@ -67,7 +67,8 @@ def group_cross_tenant_mirrors(topology: Topology) -> dict[tuple[str, str], list
     for source in list_declared_mirrors(topology):
         sensor = topology.interface(source.mirror.to)
         if sensor is not None and sensor.network in networks and source.network in networks:
-            tenant, sensor_tenant = networks[source.network].tenant, networks[sensor.network].tenant
+            tenant = networks[source.network].tenant
+            sensor_tenant = networks[sensor.network].tenant
             if tenant != sensor_tenant:
                 mirrors.setdefault((tenant, sensor_tenant), []).append(source)
     return mirrors

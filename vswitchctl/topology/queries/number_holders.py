@@ -96,14 +96,16 @@ def zone_claims(stored: Stored, host: str) -> ZoneClaims:
     present: dict[int, tuple[Holder, ...]] = {}
     absent: dict[int, tuple[Holder, ...]] = {}
     if stored.zones and stored.concerns(host):
-        topology, local_nodes = stored.topology, nodes_at(stored, host)
+        topology = stored.topology
+        local_nodes = nodes_at(stored, host)
         filtered = filtered_interfaces(topology)
         for user, zone in stored.zones.items():
             if user in filtered:
                 holder, node, can_arrive, _ = filtered[user]
                 is_present = node in local_nodes
             else:
-                holder, node = holder_of(topology, zone_entity(user)), user.partition(":")[0]
+                holder = holder_of(topology, zone_entity(user))
+                node = user.partition(":")[0]
                 is_router = Section.ROUTERS.has(user)
                 can_arrive = is_router or may_move(topology.nodes.get(node))
                 is_present = bool(local_nodes) if is_router else node in local_nodes

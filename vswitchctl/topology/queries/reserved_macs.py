@@ -84,7 +84,8 @@ class ReservedMacs:
 
     def _derive(self, network: str) -> Iterator[tuple[str, str]]:
         """Yield (MAC address, purpose) for each address that vswitchctl generates for its own use."""
-        topology, spec = self._topology, self._topology.networks[network]
+        topology = self._topology
+        spec = self._topology.networks[network]
         uplinks = uplinks_of(topology, network)
         if spec.gateway:
             yield topology.gateway_mac(network), f"the gateway of network '{network}'"

@@ -11,7 +11,8 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS, PROTOCOLS_WITH_PORTS, TCP
 from vswitchctl.model.topology import Interface, Topology
 
-ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
+ECHO = {4: 8, 6: 128}
+ECHO_REPLY = {4: 0, 6: 129}
 """The ICMP types of the echo request and the echo reply for each IP version (RFC 792, RFC 4443)."""
 
 SOURCE_PORT = 50000

@@ -68,7 +68,8 @@ def possible_holders(topology: Topology, network: str, address: str) -> tuple[st
     setting, but not in its `ip` setting.
     """
     wanted = ip_address(address)
-    declaring, allowed = set[str](), set[str]()
+    declaring = set[str]()
+    allowed = set[str]()
     for end, interface in topology.endpoints().items():
         if interface.network == network:
             if any(ip_interface(text).ip == wanted for text in interface.ip):

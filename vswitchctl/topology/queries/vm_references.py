@@ -103,7 +103,8 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
     by_name = claimants(members, document.hosts) if users else {}
     references = []
     for (network, domain_name), entities in users.items():
-        text, domains = f"{network}/{domain_name}", dict[str, JoinedNic]()
+        text = f"{network}/{domain_name}"
+        domains = dict[str, JoinedNic]()
         for member in by_name.get((network, domain_name), ()):
             domains.setdefault(member.domain, member)
         if domains or not named_ends(document, text):
@@ -149,7 +150,8 @@ def _index(topology: Topology) -> _Index:
     vms = ((name, node) for name, node in topology.nodes.items() if isinstance(node, Vm))
     for name, node in vms:
         for nic, interface in node.interfaces.items():
-            end, domain_name = f"{name}:{nic}", node.domain
+            end = f"{name}:{nic}"
+            domain_name = node.domain
             if isinstance(interface, JoinedInterface):
                 by_portgroup[f"{interface.network}/{interface.portgroup}"].append(end)
                 domain_name = interface.held_name

@@ -43,7 +43,8 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
     """Remove the `bridge` keys from the document, and return the removed keys grouped by node."""
     keys_by_node = {}
     for name, node in expansion.entries("nodes"):
-        keys, stripped_node = NodeKeys(), node
+        keys = NodeKeys()
+        stripped_node = node
         if KEY in node:
             keys.of_node, stripped_node = _read_key(expansion, node, ("nodes", name)), node.without(KEY)
         interfaces = node.get("interfaces")
@@ -63,7 +64,8 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
 
 
 def _read_key(expansion: Expansion, holder: MarkedDict, path: Path) -> BridgeKey | None:
-    value, origin = holder[KEY], Origin((*path, KEY), holder.places[KEY])
+    value = holder[KEY]
+    origin = Origin((*path, KEY), holder.places[KEY])
     if value is None:
         return None
     if isinstance(value, str):

@@ -93,7 +93,8 @@ class HostBridges:
             keys = {"kind": "bridge", "host": host} if host else {"kind": "bridge"}
             self.added[node][name] = mark(keys, origin.place)
             self._expansion.origins["nodes", name] = origin.path
-            self._host_of[name], self._names[name] = host, None
+            self._host_of[name] = host
+            self._names[name] = None
         self._full_names[(prefix or DEFAULT_PREFIX) + label] = name
         return [name]
 
@@ -117,7 +118,8 @@ class HostBridges:
 
         If a generated bridge name was shortened to fit the Linux limit, the unshortened name is accepted too.
         """
-        name, expansion = key.bridge or "", self._expansion
+        name = key.bridge or ""
+        expansion = self._expansion
         if name in self._names:
             return name if is_name(name) else None
         if name in self._full_names:
@@ -194,7 +196,8 @@ def _count_vlans(node: MarkedDict) -> int:
 
     In a bond, each interface after the first counts as one extra VLAN.
     """
-    trunk, interface = node.get("trunk"), node.get("interface")
+    trunk = node.get("trunk")
+    interface = node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
     return bonded + (len(trunk) if isinstance(trunk, dict) else 0)
 

@@ -35,7 +35,8 @@ def imply_host_port_acl(expansion: Expansion, *, partial: bool) -> None:
 
 
 def _define_acl(expansion: Expansion, node: str) -> None:
-    data, place = expansion.data, expansion.data["nodes"].places[node]
+    data = expansion.data
+    place = expansion.data["nodes"].places[node]
     written = data.get("acls")
     if not isinstance(written, MarkedDict | None) or ACL in (written or ()):
         return

@@ -62,13 +62,15 @@ def _connect(
     expansion: Expansion, bridges: HostBridges, name: str, router: MarkedDict, plain: MarkedDict
 ) -> None:
     """Add the objects of one router to the document, and its new keys to `plain`."""
-    topology, place = expansion.data.get("name"), router.places["through_host"]
+    topology = expansion.data.get("name")
+    place = router.places["through_host"]
     for key in ("outside", "nat"):
         if router.get(key) is not None:
             raise _Refused(key, f"a router with 'through_host' cannot have '{key}'", f"remove '{key}'")
     bridge = _choose_bridge(bridges, router)
     transits = _choose_transits(expansion, f"{topology}/{name}", router)
-    network, uplink = f"{name}-transit", f"{name}-exit"
+    network = f"{name}-transit"
+    uplink = f"{name}-exit"
     if len(network) > MAX_NAME_LENGTH:
         raise _Refused("through_host", "the router's name is too long for this key", "shorten the name")
     for section, added in (("networks", network), ("nodes", uplink)):
@@ -101,7 +103,8 @@ def _connect(
 
 def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
     """Return the bridge of the exit host to which the uplink is linked."""
-    host, hosts = router["through_host"], list(bridges.hosts)
+    host = router["through_host"]
+    hosts = list(bridges.hosts)
     if host is True and len(hosts) > 1:
         remedy = f"name the exit host, as in 'through_host: {hosts[0]}'"
         raise _Refused("through_host", "the topology has several hosts", remedy)
@@ -113,7 +116,8 @@ def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
     elif host not in hosts:
         remedy = f"choose one of these hosts: {list_some(hosts)}" if hosts else "write 'through_host: true'"
         raise _Refused("through_host", f"unknown host {shown(host)}", remedy)
-    candidates, chosen = bridges.bridges_of(host), router.get("bridge")
+    candidates = bridges.bridges_of(host)
+    chosen = router.get("bridge")
     where = f"host '{host}'" if host else "the host"
     if not candidates:
         raise _Refused("through_host", f"{where} has no bridge", "add a node with 'kind: bridge'")
@@ -159,7 +163,8 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
 
 def _written_routes(router: MarkedDict, transits: list[AnyNetwork]) -> MarkedList:
     """Return a copy of the router's own routes, none of which may be a default route."""
-    written, place = router.get("routes"), router.places.get("routes", router.place)
+    written = router.get("routes")
+    place = router.places.get("routes", router.place)
     routes = MarkedList(place)
     defaults = [text for subnet in transits for text in DEFAULT_ROUTES[subnet.version]]
     for number, route in enumerate(_items(written)):

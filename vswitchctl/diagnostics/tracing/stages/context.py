@@ -41,7 +41,8 @@ class Context:
 
     def names(self, step: int) -> Names:
         """Return the lookup tables that turn IDs in a trace step, such as network IDs, into names."""
-        bridge, names = self.walk.steps[step].bridge, self.hosts.names
+        bridge = self.walk.steps[step].bridge
+        names = self.hosts.names
         return names.of_bridge(bridge) if bridge in names.bridges else Names()
 
     def cause(self, step: int) -> tuple[Owner, int] | None:

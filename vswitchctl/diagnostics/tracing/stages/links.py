@@ -13,7 +13,8 @@ _ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
 
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
     """Describe the link, tunnel or LAN over which a traced packet reaches the next bridge."""
-    output, names = context.walk.outputs.get(number), context.hosts.names
+    output = context.walk.outputs.get(number)
+    names = context.hosts.names
     # A packet that re-enters the same bridge crosses no link. This happens with VLAN interfaces.
     if output is None or output.bridge == far_bridge:
         return None
@@ -43,7 +44,8 @@ def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | No
 
 def exit_stage(context: Context, number: int, end: str) -> Stage | None:
     """Describe how the packet leaves Open vSwitch through an uplink or to a Linux bridge."""
-    node, bridge = context.topology.nodes.get(end), context.walk.steps[number].bridge
+    node = context.topology.nodes.get(end)
+    bridge = context.walk.steps[number].bridge
     if isinstance(node, LinuxBridge):
         return context.stage(
             "link", bridge, f"the packet goes from {context.place(bridge)} to Linux bridge {end}"

@@ -22,7 +22,9 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
 
     `arrived` names all receivers of the packet. A flooded packet can have several receivers.
     """
-    decision, walk, source = context.decision, context.walk, context.source
+    decision = context.decision
+    walk = context.walk
+    source = context.source
     receivers = [end for end in arrived if end not in (source.end, source.via)]
     ends = receivers if goal.anything or decision.verdict == "elsewhere" else []
     ends = ends or [end for end in arrived if end in goal.wanted]
@@ -72,7 +74,8 @@ def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 
 
 def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
-    walk, source = context.walk, context.source
+    walk = context.walk
+    source = context.source
     sender = source.end if source.is_end and not source.via else ""
     for previous, visit in zip([None, *visits], visits, strict=False):
         if previous is not None:
@@ -99,7 +102,8 @@ def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -
 
 def _multiple_receivers_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
     """Return the last entry of the trace summary for a packet that has several receivers."""
-    bridge, names = context.source.bridge, list_some([describe_endpoint(end) for end in ends])
+    bridge = context.source.bridge
+    names = list_some([describe_endpoint(end) for end in ends])
     if context.decision.verdict == "elsewhere":
         return context.stage(
             "destination",
@@ -116,7 +120,8 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
 
     `end` is the name of the receiver, or '' if the packet returns to its sender.
     """
-    source, verdict = context.source, context.decision.verdict
+    source = context.source
+    verdict = context.decision.verdict
     bridge = context.walk.steps[last].bridge if last >= 0 else source.bridge
     if verdict == "answered":
         text = (

@@ -40,7 +40,8 @@ def subnets(texts: Iterable[object]) -> Ranges:
     """Return all addresses of some subnets. An address without a prefix length stands for itself."""
     pairs = []
     for text in map(str, texts):
-        first, length = parse_address(text), text.partition("/")[2]
+        first = parse_address(text)
+        length = text.partition("/")[2]
         size = 1 << ADDRESS_BITS[version_of(first)] - int(length) if length else 1
         pairs.append((first - first % size, first - first % size + size))
     return Ranges.of(pairs)
@@ -51,7 +52,8 @@ def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
     by_size = defaultdict[int, dict[Ranges, T]](dict)
     for prefix, target in routes:
         by_size[prefix.edges[1] - prefix.edges[0]].setdefault(prefix, target)
-    taken, parts = NOTHING, defaultdict[T, list[Ranges]](list)
+    taken = NOTHING
+    parts = defaultdict[T, list[Ranges]](list)
     for size in sorted(by_size):
         free = EVERY_ADDRESS - taken
         for prefix, target in by_size[size].items():

@@ -67,7 +67,8 @@ def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachme
 def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
     """Return the attachments of interfaces, of the VMs that join each network, and of its uplinks."""
     links = wires(topology)
-    components, routing_bridges = NetworkComponents(topology, links), find_routing_bridges(topology, links)
+    components = NetworkComponents(topology, links)
+    routing_bridges = find_routing_bridges(topology, links)
 
     @cache
     def segments(network: str, switch: str) -> Segments:

@@ -114,7 +114,8 @@ class Filter:
     @cached_property
     def possible(self) -> Ranges:
         """Return at least all services that pass for some peer."""
-        undecided, possible = EVERY_SERVICE, NOTHING if self.entries else EVERY_SERVICE
+        undecided = EVERY_SERVICE
+        possible = NOTHING if self.entries else EVERY_SERVICE
         for entry in self.entries:
             self._work.spend(len(possible.edges) // 32)
             possible |= undecided & entry.services if entry.allows else NOTHING
@@ -137,7 +138,8 @@ class Filter:
         if remote not in self._pieces:
             by_bits = defaultdict[int, list[tuple[int, int]]](list)
             for start, stop in remote.addresses.pairs():
-                first, last = bisect_right(self._edges, start), bisect_left(self._edges, stop)
+                first = bisect_right(self._edges, start)
+                last = bisect_left(self._edges, stop)
                 edges = (start, *self._edges[first:last], stop)
                 for index, bits in enumerate(self._bits[first : last + 1]):
                     by_bits[bits].append((edges[index], edges[index + 1]))
@@ -159,11 +161,15 @@ class Filter:
         if not self.entries:
             return Verdicts(EVERY_SERVICE, EVERY_SERVICE, NOTHING)
         if bits not in self._verdicts:
-            undecided, allowed, tracked, stateless = EVERY_SERVICE, NOTHING, NOTHING, NOTHING
+            undecided = EVERY_SERVICE
+            allowed = NOTHING
+            tracked = NOTHING
+            stateless = NOTHING
             self._work.spend(len(self.entries) // 32)
             for entry in self._matching(bits):
                 self._work.spend(1 + len(undecided.edges) // 32)
-                decided, undecided = undecided & entry.services, undecided - entry.services
+                decided = undecided & entry.services
+                undecided = undecided - entry.services
                 if not entry.is_stateful:
                     stateless |= decided
                     allowed |= decided if entry.allows else NOTHING
@@ -186,7 +192,8 @@ def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]
     for bit, some in sets.items():
         for edge in some.edges:
             flips[edge] ^= bit
-    edges, bits = sorted(flips), [0]
+    edges = sorted(flips)
+    bits = [0]
     for edge in edges:
         bits.append(bits[-1] ^ flips[edge])
     return edges, bits
@@ -196,7 +203,8 @@ class Policy:
     """The filters of a topology, and the bits by which their rules know each station."""
 
     def __init__(self, topology: Topology, stations: Sequence[Station], work: Work) -> None:
-        self._topology, self._work = topology, work
+        self._topology = topology
+        self._work = work
         self._peer_bits: dict[Peer, int] = {}
         self._peers_in_order: list[Peer] = []
         self._pattern_bits = defaultdict[str, int](int)
@@ -284,7 +292,8 @@ class Policy:
         matched = services(rule.protocol, parts)
         if parts and not rule.stateful:
             matched &= WHOLE  # Without conntrack, the switch sees no ports in a fragment.
-        bit, allows = self._bit(rule.peer), rule.action == "allow"
+        bit = self._bit(rule.peer)
+        allows = rule.action == "allow"
         return Entry(acl, number, bit if allows else bit | bit << 1, matched, allows, rule.stateful)
 
     def _bit(self, peer: Peer) -> int:

@@ -116,7 +116,8 @@ def _violations(site: Site, sender: Party, receiver: Party, wanted: Ranges) -> I
 
 def _selected_parts(way: Way, sender: Party, receiver: Party, wanted: Ranges) -> Iterator[Way]:
     """Narrow a way to the packets that the assertion is about."""
-    sources, limit = way.sources & sender.limit, receiver.limit
+    sources = way.sources & sender.limit
+    limit = receiver.limit
     parts = []
     # A subnet selects a translated packet by either destination, each with the port that belongs to it.
     if way.targets is None or limit != EVERY_ADDRESS:
@@ -170,7 +171,8 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
 
 
 def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
-    sender, receiver = example.sender, example.receiver
+    sender = example.sender
+    receiver = example.receiver
     causes = rules + [
         Cause(f"{station.name} is in audit mode", station.entity)
         for station in (receiver, sender)

@@ -48,7 +48,8 @@ class Site:
     """The stations, filters and ways of one topology. `other_vms` names VMs that need a stand-in too."""
 
     def __init__(self, topology: Topology, work: Work, other_vms: frozenset[str] = frozenset()) -> None:
-        self.topology, self.work = topology, work
+        self.topology = topology
+        self.work = work
         future = stand_ins(topology, mentioned_vms(topology) | other_vms, work)
         self.stations = list_stations(topology, future)
         self.uplinks = [station for station in self.stations if station.port.is_uplink]
@@ -120,10 +121,13 @@ class Site:
 
     def as_remote(self, party: Party, addresses: Ranges, *, is_sender: bool, on_link: bool) -> list[Remote]:
         """Return how a party can appear to the rules of the other side, if it uses these addresses."""
-        port, identity = party.terminal.port, party.identity
+        port = party.terminal.port
+        identity = party.identity
         # Rules know an interface without an address, and all link-local traffic, by the MAC address.
-        by_mac, by_link_local = (0 if port.has_address else identity), identity << 1
-        macs, link_macs = [by_mac if on_link else 0], [by_mac | by_link_local]
+        by_mac = 0 if port.has_address else identity
+        by_link_local = identity << 1
+        macs = [by_mac if on_link else 0]
+        link_macs = [by_mac | by_link_local]
         if on_link and (not is_sender or port.has_any_mac):
             # A sender can forge its MAC address, or address its frame to all MAC addresses of the link.
             others = (0, *(self.policy.mac_identities(port.network) if is_sender else ()))
@@ -133,7 +137,8 @@ class Site:
             macs.append(0)
             link_macs.append(by_link_local)
         network_bits = self.policy.link_local_bits(port.network)
-        own, routable = party.terminal.addresses, addresses - LINK_LOCAL
+        own = party.terminal.addresses
+        routable = addresses - LINK_LOCAL
         further = routable & port.forged if is_sender else (routable - own) | (routable & port.accepted)
         remotes = (
             Remote(routable & own, tuple(identity | bits for bits in macs), port.network),

@@ -50,7 +50,8 @@ class Ranges:
         return next(filter(None, (self & some for some in preferred)), self).edges[0]
 
     def __and__(self, other: Ranges) -> Ranges:
-        few, many = self.edges, other.edges
+        few = self.edges
+        many = other.edges
         if len(few) > len(many):
             few, many = many, few
         if not few or few[-1] <= many[0] or many[-1] <= few[0]:
@@ -59,8 +60,10 @@ class Ranges:
             return self
         edges: list[int] = []
         for index in range(bisect_right(few, many[0]) & ~1, bisect_left(few, many[-1]), 2):
-            start, stop = few[index], few[index + 1]
-            first, last = bisect_right(many, start), bisect_left(many, stop)
+            start = few[index]
+            stop = few[index + 1]
+            first = bisect_right(many, start)
+            last = bisect_left(many, stop)
             if first & 1:
                 edges.append(start)
             edges += many[first:last]

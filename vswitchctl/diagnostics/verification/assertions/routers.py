@@ -153,7 +153,8 @@ def _nat_entrances(topology: Topology, router: Router, model: RouterModel) -> It
 
 
 def _ipv6_entrances(topology: Topology, router: Router, model: RouterModel) -> Iterator[Entrance]:
-    entity, prefixes = Section.ROUTERS.id(model.name), subnets(routed_ipv6_prefixes(topology, router))
+    entity = Section.ROUTERS.id(model.name)
+    prefixes = subnets(routed_ipv6_prefixes(topology, router))
     if model.exit is not None and model.exit.unique_local:
         # The exit host forwards nothing to these prefixes, but its own programs reach them.
         hidden = subnets(model.exit.unique_local)

@@ -14,7 +14,9 @@ from vswitchctl.model.document.assertions import Assertion, AssertionKind
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS, PROTOCOLS_WITH_PORTS
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, PORT_MAX, spans
 
-_FRAGMENTED, _IPV6, _PROTOCOL = 1 << 25, 1 << 24, 1 << 16
+_FRAGMENTED = 1 << 25
+_IPV6 = 1 << 24
+_PROTOCOL = 1 << 16
 
 WHOLE: Final = Ranges((0, _FRAGMENTED))
 """The packets that are not fragmented."""

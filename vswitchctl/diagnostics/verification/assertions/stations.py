@@ -123,7 +123,8 @@ def declared_stations(topology: Topology) -> tuple[Station, ...]:
     endpoints = {name: node for name, node in topology.nodes.items() if isinstance(node, (Namespace, Vm))}
     for name, node in endpoints.items():
         for nic, interface in node.interfaces.items():
-            end, network = f"{name}:{nic}", interface.network
+            end = f"{name}:{nic}"
+            network = interface.network
             is_unfiltered = interface.bypass or attached.get(network, {}).get(end) in linux_bridges
             parent = base_of(nic) if tag_of(nic) else ""
             is_on_trunk = parent in node.interfaces and node.interfaces[parent].trunk

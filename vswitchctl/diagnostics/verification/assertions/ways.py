@@ -133,7 +133,8 @@ class Ways:
     """Finds the ways of a topology. `uplinks` has the ports of the stations behind uplinks."""
 
     def __init__(self, topology: Topology, uplinks: Sequence[Port], work: Work) -> None:
-        self._topology, self._work = topology, work
+        self._topology = topology
+        self._work = work
         self._routers = router_models(topology)
         self._router_of = {network: router for router in self._routers for network in router.networks}
         self._exits = {router.outside: router.exit for router in self._routers if router.exit}
@@ -232,7 +233,8 @@ class Ways:
     def _legs_of(self, sender: Terminal) -> dict[str, list[_Leg]]:
         """Return the packets that a sender can get into each network, without passing an entrance."""
         if sender not in self._legs:
-            network, legs = sender.port.network, list[_Leg]()
+            network = sender.port.network
+            legs = list[_Leg]()
             router = self._router_of.get(network)
             routed = self.routed_addresses(network)
             for version, addresses in VERSIONS.items():
@@ -247,7 +249,8 @@ class Ways:
         return self._legs[sender]
 
     def _routed(self, sender: Terminal, sent: Way, router: RouterModel) -> Iterator[_Leg]:
-        entity, network = Section.ROUTERS.id(router.name), sender.port.network
+        entity = Section.ROUTERS.id(router.name)
+        network = sender.port.network
         for hop, destinations in router.table.items():
             way = sent._replace(destinations=sent.destinations & destinations, entity=entity)
             if way.destinations and hop.network != router.outside:
@@ -268,7 +271,8 @@ class Ways:
                     yield way._replace(sources=way.sources & subnets(prefixes))
             return
         self._work.spend(len(router.entrances) // 8)
-        rest, doubtful = way.sources, NOTHING
+        rest = way.sources
+        doubtful = NOTHING
         for entrance in (one for one in router.entrances if one.is_floating):
             if entrance.target and not way.sources & entrance.target:
                 continue
@@ -352,7 +356,8 @@ class Ways:
 
     def _through_exit_hosts(self, way: Way, lan: Port, network: str, *, is_on_host: bool) -> Way:
         """Return the way with the source that its exit host gives it, for packets that enter `network`."""
-        left, entered = self._exits.get(lan.network), self._exits.get(network)
+        left = self._exits.get(lan.network)
+        entered = self._exits.get(network)
         if left is None:
             return way
         is_masqueraded = bool((way.seen or way.sources) & subnets(left.private))
@@ -364,7 +369,8 @@ class Ways:
 
 def _delivered(leg: _Leg, receiver: Terminal) -> Ranges:
     """Return the destinations of the routed packets that the receiver gets."""
-    port, hop = receiver.port, leg.hop
+    port = receiver.port
+    hop = leg.hop
     if port.network != hop.network:
         return NOTHING
     if hop.via is not None:

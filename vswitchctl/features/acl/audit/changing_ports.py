@@ -17,7 +17,8 @@ from vswitchctl.topology.similar_names import list_some
 Needs = Mapping[tuple[Place, Service], Counter[str]]
 """The recorded count of each peer address, for each service that lacks a rule."""
 
-FIRST_HIGH_PORT, FIRST_EPHEMERAL_PORT = 1024, 32768
+FIRST_HIGH_PORT = 1024
+FIRST_EPHEMERAL_PORT = 32768
 EPHEMERAL_PORTS: Final = f"{FIRST_EPHEMERAL_PORT}-65535"
 """This range contains the client ports of Linux (ip_local_port_range) and of RFC 6335 section 6."""
 

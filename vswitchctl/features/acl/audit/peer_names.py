@@ -33,7 +33,8 @@ class PeerNames:
     """
 
     def __init__(self, topology: Topology, end: str, addresses: Set[str]) -> None:
-        self._topology, self._own_end = topology, end
+        self._topology = topology
+        self._own_end = end
         own_network = topology.endpoints()[end].network
         router = topology.routers.get(router_of(topology).get(own_network, ""))
         self._networks = tuple(dict.fromkeys((own_network, *(router.networks if router else ()))))

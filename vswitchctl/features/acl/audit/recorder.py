@@ -125,7 +125,8 @@ class Recorder(Worker, Watcher):
         """Read the bridges of a topology, or all connected bridges, and save the records that changed."""
         snapshot = self._loop.snapshot()
         last_pass = snapshot.last_pass
-        bridges, auditing = last_pass.desired.ovs.bridges, _auditing_bridges(last_pass)
+        bridges = last_pass.desired.ovs.bridges
+        auditing = _auditing_bridges(last_pass)
         self._bridges |= auditing
         if not self._records and not self._bridges:
             return

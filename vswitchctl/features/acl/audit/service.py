@@ -61,7 +61,8 @@ class AuditService:
     def clear(self, endpoint: str) -> ClearedAuditView:
         """Clear the record on every host that replies, and raise Unreachable if a host keeps its record."""
         stored, end = self._find_audited(endpoint)
-        name, deleted = stored.topology.name, 0
+        name = stored.topology.name
+        deleted = 0
         records, failures = self._read_hosts(stored, end)
         # This host comes last, so that it deletes nothing if it is not allowed to clear the other hosts.
         for host in sorted(records, key=lambda host: host == self._peers.host):
@@ -93,10 +94,12 @@ class AuditService:
 
     def _read_hosts(self, stored: Stored, end: str) -> tuple[dict[str, AuditRecordView], dict[str, str]]:
         """Return the records of the topology's registered hosts, and the reason for each missing record."""
-        name, own_host = stored.topology.name, self._peers.host
+        name = stored.topology.name
+        own_host = self._peers.host
         request = PeerRequest(f"{ROUTE}:local", (("topology", name), ("interface", end)))
         replies = self._peers.ask_all(request, (stored.hosts - {own_host}) & self._peers.registered().keys())
-        records, missing = {}, {}
+        records = {}
+        missing = {}
         for host in (own_host, *replies):
             try:
                 if host == own_host:
@@ -110,7 +113,8 @@ class AuditService:
         return records, missing
 
     def _clear_host(self, host: str, full_name: str) -> ClearedAuditView:
-        own_host, path = self._peers.host, f"{ROUTE}/{full_name}"
+        own_host = self._peers.host
+        path = f"{ROUTE}/{full_name}"
         if host == own_host:
             return self.clear_here(full_name)
         try:

@@ -28,12 +28,14 @@ def suggest_rules(
     topology: Topology, record: AuditRecordView, missing_hosts: Mapping[str, str], *, wide: bool = False
 ) -> AclAuditView:
     """Return the record with the names of its peers, and the rules that would allow its traffic."""
-    end, interface = record.interface, topology.endpoints()[record.interface]
+    end = record.interface
+    interface = topology.endpoints()[record.interface]
     dns_names = _find_dns_names(topology, record)
     rules = CurrentRules(topology, interface.acls, dns_names)
     names = PeerNames(topology, end, {entry.peer for entry in record.entries if entry.kind != "non-ip"})
     needs = defaultdict[tuple[Place, Service], Counter[str]](Counter)
-    entries, without_rule = [], []
+    entries = []
+    without_rule = []
     for entry in record.entries:
         missing = rules.find_missing(entry)
         entries.append(

@@ -33,7 +33,8 @@ def check_forwards(subject: Subject) -> Iterator[Issue]:
                     f"health checks use TCP, but the protocol of this port forward is {forward.protocol}"
                 )
                 yield Issue(path, message, "remove the key 'check'")
-            previous_count, count = count, count + len(set(forward.to))
+            previous_count = count
+            count = count + len(set(forward.to))
             if previous_count <= MAX_CHECKED_TARGETS < count:
                 message = f"a topology can have health checks for at most {MAX_CHECKED_TARGETS} targets"
                 yield Issue(path, message, "list fewer targets, or remove 'check' from some port forwards")

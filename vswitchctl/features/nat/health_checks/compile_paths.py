@@ -10,7 +10,8 @@ from vswitchctl.topology.graph.paths import Hop
 
 def find_return_hops(plan: ForwardingPlan, network: str, probing_bridges: Sequence[str]) -> dict[Hop, str]:
     """Map (local bridge, probing bridge) to the neighbour or the uplink that leads to the probing bridge."""
-    paths, hops = plan.paths[network], {}
+    paths = plan.paths[network]
+    hops = {}
     destinations = {destination for _, destination in paths.next_hop}
     for prober in probing_bridges:
         next_hop = paths.next_hop if prober in destinations else _reverse_paths(plan, network, prober)

@@ -97,7 +97,8 @@ def probers(probing_bridges: Mapping[str, Sequence[str]], local: Topology) -> tu
 def add_probe_devices(builder: WiringBuilder, probers: Sequence[_Prober]) -> None:
     """Add each probe namespace, and a veth pair that connects the namespace to its bridge."""
     for prober in probers:
-        owner, namespace = prober.owner, prober.namespace
+        owner = prober.owner
+        namespace = prober.namespace
         mtu = min(MAX_MTU, *builder.mtus.values())
         inside = VethEnd(
             namespace,
@@ -185,7 +186,8 @@ def _locate_target(
     prober: ProbePort | None,
 ) -> ProbedTarget:
     """Return a target together with the ports that lead from a bridge to the target."""
-    paths, (end, address, _) = plan.paths[checked.network], checked.target
+    paths = plan.paths[checked.network]
+    (end, address, _) = checked.target
     switch = paths.attached.get(end, "")
     peer = end if switch == bridge else paths.next_hop.get((bridge, switch), "")
     ofport = numbers.get((bridge, peer))

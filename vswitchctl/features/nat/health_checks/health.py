@@ -66,7 +66,8 @@ def _judge(
     stored = snapshot.intent[checked.topology]
     host = snapshot.host
     entity = Section.ROUTERS.id(checked.router)
-    topology, subject = stored.topology, f"target {checked.text} of port forward {checked.outside}"
+    topology = stored.topology
+    subject = f"target {checked.text} of port forward {checked.outside}"
     view = partial(
         HealthView,
         kind="forward-target",

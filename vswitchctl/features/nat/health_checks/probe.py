@@ -42,7 +42,8 @@ async def probe_target(connection: socket.socket, address: str, port: int, check
 
     Raises OSError if this host cannot send the probe.
     """
-    loop, awaited = asyncio.get_running_loop(), "accept the connection"
+    loop = asyncio.get_running_loop()
+    awaited = "accept the connection"
     connection.setblocking(False)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
     try:
@@ -82,14 +83,16 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
         data = await loop.sock_recv(connection, MAX_REPLY_BYTES - len(reply))
         if not data:
             raise ConnectionResetError
-        searched, reply = len(reply), reply + data
+        searched = len(reply)
+        reply = reply + data
         while end := _END_OF_HEADER.search(reply, max(start, searched - 2)):
             line = _STATUS_LINE.match(reply, start)
             if line is None or (status := int(line[1])) == HTTPStatus.SWITCHING_PROTOCOLS:
                 return None
             if status >= HTTPStatus.OK:
                 return status
-            start, interim_responses = end.end(), interim_responses + 1
+            start = end.end()
+            interim_responses = interim_responses + 1
             if interim_responses > MAX_INTERIM_RESPONSES:
                 return None
         if len(reply) == MAX_REPLY_BYTES or not b"HTTP/".startswith(reply[start : start + 5]):
@@ -99,7 +102,8 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
 
 async def _discard_body(connection: socket.socket) -> None:
     """Let the server finish a short response, so that it does not log an aborted request for every probe."""
-    loop, remaining_bytes = asyncio.get_running_loop(), MAX_REPLY_BYTES
+    loop = asyncio.get_running_loop()
+    remaining_bytes = MAX_REPLY_BYTES
     with suppress(TimeoutError, ConnectionError):
         async with asyncio.timeout(BODY_TIMEOUT):
             for _ in range(MAX_READS):

@@ -61,12 +61,15 @@ def find_unanswered_connections(
     for checked in targets:
         router = topology.routers[checked.router]
         forward = router.forwards[checked.forward - 1]
-        outside, inside = IPv4Address(forward_address(router, forward) or 0), checked.target.address
+        outside = IPv4Address(forward_address(router, forward) or 0)
+        inside = checked.target.address
         ports[str(outside), str(IPv4Address(inside)), checked.target.port].append(forward.ports)
     # Most lines are established connections, so skip them without parsing.
     for connection in (parse_connection(line) for line in lines if "SYN_SENT" in line):
-        original, reply = connection.original, connection.reply
-        ends, port = (original.destination, reply.source), original.destination_port
+        original = connection.original
+        reply = connection.reply
+        ends = (original.destination, reply.source)
+        port = original.destination_port
         ranges = ports[*ends, reply.source_port] + (ports[*ends, 0] if reply.source_port == port else [])
         is_unanswered = _UNANSWERED_STATES.issuperset(connection.state.split("/"))
         if is_unanswered and any(first <= port <= last for first, last in ranges):

@@ -49,7 +49,8 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
 
 def _node_kind(settings: MarkedDict, lab: MarkedDict) -> str:
     """Return the kind of a node, falling back to the kind of its group and then to the lab's default."""
-    groups, defaults = lab.get("groups"), lab.get("defaults")
+    groups = lab.get("groups")
+    defaults = lab.get("defaults")
     group = groups.get(str(settings.get("group"))) if isinstance(groups, MarkedDict) else None
     parts = (part for part in (settings, group, defaults) if isinstance(part, MarkedDict))
     kind = next((part["kind"] for part in parts if "kind" in part), "")

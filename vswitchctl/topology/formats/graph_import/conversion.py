@@ -44,7 +44,8 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
 
     `name` sets the name of the topology. `tenant` is the tenant that owns the imported end hosts.
     """
-    source, notes = Source(place_of_file(path)), Notes()
+    source = Source(place_of_file(path))
+    notes = Notes()
     graph = read_graph(path, source, notes)
     if graph is not None and apply_defaults(graph, source):
         has_native_nodes = convert(graph, tenant, notes)

@@ -65,7 +65,8 @@ def _parse_positive_number(value: Any) -> float:
 
 def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     """Scale the weights to integer costs from 1 to MAX_LINK_COST, roughly preserving their ratios."""
-    low, high = min(weights, default=1.0), max(weights, default=1.0)
+    low = min(weights, default=1.0)
+    high = max(weights, default=1.0)
     factor = 1.0
     if low == high:
         return [round(low) if _are_all_integers([low], 1) and low <= MAX_LINK_COST else 1] * len(weights)

@@ -84,7 +84,8 @@ def insert_bridges_between_hosts(graph: AttributedGraph, labels: dict[str, str],
     """Insert a bridge into each link between two end hosts, because interfaces must attach to bridges."""
     edges = []
     for edge in graph.edges:
-        a, b = edge.source, edge.target
+        a = edge.source
+        b = edge.target
         if not (is_endpoint(graph.vertices[a]) and is_endpoint(graph.vertices[b])):
             edges.append(edge)
             continue
@@ -92,7 +93,8 @@ def insert_bridges_between_hosts(graph: AttributedGraph, labels: dict[str, str],
             "added a bridge between two hosts that were linked directly",
             "inserted one bridge into each of the {count} direct links between hosts",
         )
-        place, bridge_id = edge.attributes.place, f"link {len(edges)}"
+        place = edge.attributes.place
+        bridge_id = f"link {len(edges)}"
         graph.vertices.put(bridge_id, mark({"kind": "bridge"}, place), place)
         labels[bridge_id] = f"{labels.get(a) or a}-{labels.get(b) or b}"
         edges.append(edge._replace(target=bridge_id, ports=(edge.ports[0], "")))

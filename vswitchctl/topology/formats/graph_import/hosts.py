@@ -52,7 +52,8 @@ def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
     for name, node in graph.vertices.items():
         if name not in without_interfaces or not links[name]:
             continue
-        names, interfaces = DeviceNames(), MarkedDict(node.place)
+        names = DeviceNames()
+        interfaces = MarkedDict(node.place)
         for number, side in links[name]:
             edge = graph.edges[number]
             port = names.give(IFNAME_MAX, ports[number][side], f"eth{len(interfaces) + 1}")

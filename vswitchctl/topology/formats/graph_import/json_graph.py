@@ -30,7 +30,8 @@ def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
         attributes = _flatten_attributes(node, place)
         identifier = key or _first_text_value(attributes, _IDS)
         if identifier in graph.vertices:
-            places, path = (graph.vertices.places[identifier], place), ("nodes", len(node_ids))
+            places = (graph.vertices.places[identifier], place)
+            path = ("nodes", len(node_ids))
             source.twice(f"node {shown(identifier)}", places, path, "give one of the nodes another ID")
             continue
         if not identifier:

@@ -35,7 +35,8 @@ def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], 
     renamed_count = 0
     vertices = MarkedDict(graph.vertices.place)
     for identifier, node in graph.vertices.items():
-        text, place = preferred_names[identifier], graph.vertices.places[identifier]
+        text = preferred_names[identifier]
+        place = graph.vertices.places[identifier]
         if identifier not in assigned_names:
             assigned_names[identifier] = names.give(max_lengths[identifier], text, identifier)
             renamed_count += 1
