@@ -148,7 +148,8 @@ class DnsRules:
         closed = switch.features.get("dns_rules")
         numbers = set()
         for acl_set in switch.acl_sets if closed else ():
-            if rules := _rules_with_names(acl_set):
+            rules = _rules_with_names(acl_set)
+            if rules:
                 numbers.add(acl_set.number)
                 yield Part(("set", acl_set.number), (acl_set.owner, acl_set.number, rules), _set_flows)
         if numbers:

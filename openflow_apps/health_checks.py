@@ -181,7 +181,8 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
             yield flow(
                 CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=mark
             )
-    if (prober := target.prober) is not None:
+    prober = target.prober
+    if prober is not None:
         mac = network.first_mac + prober.number
         actions = [
             load(NETWORK, network.tag),

@@ -106,7 +106,8 @@ def main() -> None:
     asked = parser.parse_args()
     known = small.BOUNDS if asked.record else ARGUMENTS
     only = asked.only or list(known)
-    if unknown := [name for name in only if name not in known]:
+    unknown = [name for name in only if name not in known]
+    if unknown:
         parser.error(f"no such benchmark: {', '.join(unknown)}; the benchmarks are {', '.join(known)}")
     if asked.record:
         small.record(only)

@@ -71,7 +71,8 @@ def main() -> None:
     kind = "system" if Path("/sys/module/openvswitch").exists() else "netdev"
     with running_ours(list(cases.values())) as datapath:
         results = {"vswitchctl": count(datapath, cases, asked.flows)}
-    if ovn_version := ovn.version():
+    ovn_version = ovn.version()
+    if ovn_version:
         with running_ovn(list(cases.values()), kind) as datapath:
             results["OVN"] = count(datapath, cases, asked.flows)
 

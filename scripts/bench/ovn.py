@@ -170,7 +170,8 @@ class Ovn:
         self._daemons.append(subprocess.Popen(argv, env=self.environment))
 
     def stop(self) -> None:
-        if control := self.environment.pop("OVN_NB_DAEMON", ""):
+        control = self.environment.pop("OVN_NB_DAEMON", "")
+        if control:
             self.run("ovn-appctl", "-t", control, "exit", check=False)
         if self._daemons and "ovn-controller" in cast("list[str]", self._daemons[-1].args):
             self._stop_controller()

@@ -55,7 +55,8 @@ def _describe(command: Any, words: tuple[str, ...]) -> Iterator[str]:
         is_preformatted = paragraph.lstrip().startswith("\b")
         yield _block(paragraph.partition("\n")[2]) if is_preformatted else escape(paragraph)
     yield from _parameters(command, context)
-    if examples := EXAMPLES.get(" ".join(words)):
+    examples = EXAMPLES.get(" ".join(words))
+    if examples:
         rows = [(f"`vswitchctl {line}`", escape(effect)) for line, effect in examples.items()]
         yield table(("example", "effect"), rows)
     for subcommand_name, subcommand in getattr(command, "commands", {}).items():
@@ -65,7 +66,8 @@ def _describe(command: Any, words: tuple[str, ...]) -> Iterator[str]:
 
 def _parameters(command: Any, context: typer.Context) -> Iterator[str]:
     """Yield the table of a command's arguments and options, if the command has any."""
-    if rows := [(f"`{names}`", escape(text)) for names, text in help_records(command.params, context)]:
+    rows = [(f"`{names}`", escape(text)) for names, text in help_records(command.params, context)]
+    if rows:
         yield table(("argument or option", "description"), rows)
 
 

@@ -83,7 +83,8 @@ def find_views(read: Callable[[str], Any]) -> dict[str, str]:
         "overview": "overview",
     }
     for kind, path in (("router", "/routers"), ("acl", "/acls:summary")):
-        if objects := read(path):
+        objects = read(path)
+        if objects:
             views[kind] = f"{kind}/{objects[0]['topology']}/{objects[0]['name']}"
     return views
 

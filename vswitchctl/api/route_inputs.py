@@ -55,7 +55,8 @@ class RouteInputs:
         known = sorted(self.parameters if is_parameter else _fields_at(self.body, place[1:-1]))
         if not is_parameter and len(place) == 2 and name in self.parameters:
             return f"send '{name}' as a query parameter"
-        if suggestion := nearest(name, known):
+        suggestion = nearest(name, known)
+        if suggestion:
             return f"did you mean '{suggestion}'?"
         if not known:
             return "send the request without a body"

@@ -317,7 +317,8 @@ class TenantScope:
         try:
             return own_endpoint(ownership, text)
         except NotFound:
-            if name := as_dns_name(text):
+            name = as_dns_name(text)
+            if name:
                 return f"{name}."
             raise
 

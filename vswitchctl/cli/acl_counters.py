@@ -105,7 +105,8 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
     rules = client.acls()
     if name is None:
         return rules
-    if selected := tuple(rule for rule in rules if name in (rule.acl, f"{rule.topology}/{rule.acl}")):
+    selected = tuple(rule for rule in rules if name in (rule.acl, f"{rule.topology}/{rule.acl}"))
+    if selected:
         return selected
     if name in applied_names(client) or is_file(name):
         topology = topology_name(client, name)

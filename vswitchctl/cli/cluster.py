@@ -76,7 +76,8 @@ def init(
     else:
         print_text(f"Initialized the cluster on host {settings.host} ({settings.peer_listen}).")
         print_text(f"Allow the TCP {describe_ports(ports)} between the hosts, in the firewall of each host.")
-        if firewall := describe_opening_ports():
+        firewall = describe_opening_ports()
+        if firewall:
             print_text(firewall)
         print_text("To add a host, run: vswitchctl cluster invite NAME --eligible")
 

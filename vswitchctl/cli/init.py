@@ -152,7 +152,8 @@ def init(
     if not to_stdout:
         files.write_file(file, text, force=force)
         schema = file.with_name(SCHEMA_FILE)
-        if warning := files.write_schema(schema, force=force):
+        warning = files.write_schema(schema, force=force)
+        if warning:
             warning_line(warning)
             schema = None
     if json:

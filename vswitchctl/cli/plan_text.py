@@ -194,11 +194,13 @@ def pairs_text(change: ChangedPairs) -> str:
     source = _limited(change.source, getattr(change, "source_addresses", ""))
     to = _limited(change.to, getattr(change, "to_addresses", ""))
     parts = [f"{source} → {to}"]
-    if address := getattr(change, "nat_address", ""):
+    address = getattr(change, "nat_address", "")
+    if address:
         parts.append(f"NAT address {address}")
     if getattr(change, "through_host", False):
         parts.append("through the host's address")
-    if port := getattr(change, "inside_port", 0):
+    port = getattr(change, "inside_port", 0)
+    if port:
         parts.append(f"inside port {port}")
     if change.pairs > 1:
         networks = f"source network: {change.networks[0]}, destination network: {change.networks[1]}"

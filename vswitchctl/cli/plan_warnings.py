@@ -37,7 +37,8 @@ def _merge_hosts(warnings: Iterable[str]) -> list[str]:
     """Merge the warnings that differ only in their host, as in 'hv1, hv2: TEXT'."""
     hosts_by_text: dict[str, list[str]] = {}
     for warning in warnings:
-        if match := _HOST_WARNING.fullmatch(warning):
+        match = _HOST_WARNING.fullmatch(warning)
+        if match:
             hosts_by_text.setdefault(match["text"], []).append(match["host"])
         else:
             hosts_by_text.setdefault(warning, [])

@@ -111,7 +111,8 @@ def invite(
 
     request = _build_request(role, tenant, name, expires, output)
     plan = plan_access(context.local_settings(ctx), address)
-    if steps := [f"  - {step}" for step in plan.steps()]:
+    steps = [f"  - {step}" for step in plan.steps()]
+    if steps:
         print_lines(["Remote access needs these changes:", *steps], err=True)
         require_consent("Make these changes?", yes)
     with context.client(ctx) as client:

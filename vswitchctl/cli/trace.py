@@ -226,7 +226,8 @@ def _trace(client: Client, request: TraceRequest) -> TraceView:
     try:
         return client.one("POST", "/trace", TraceView, request)
     except NotFound:
-        if (found := find_source(client, request.source, request.packet)) is None:
+        found = find_source(client, request.source, request.packet)
+        if found is None:
             raise
     if request.version not in (None, found.version):
         raise UserError(f"the source {request.source} is not an IPv{request.version} address", "omit --ip")

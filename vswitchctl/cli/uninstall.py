@@ -77,7 +77,8 @@ def delete_networks(settings: Settings) -> None:
     # Import `cleanup` only when it is needed, because the import is slow.
     from vswitchctl.daemon import cleanup
 
-    if failures := cleanup.delete_networks(settings):
+    failures = cleanup.delete_networks(settings)
+    if failures:
         raise ApplyError(f"cannot delete all devices: {'; '.join(failures)}")
 
 
@@ -87,7 +88,8 @@ def return_addresses(settings: Settings) -> None:
     The addresses would otherwise stop working. This function deletes the virtual networks, which also moves
     the addresses back.
     """
-    if devices := moved_devices():
+    devices = moved_devices()
+    if devices:
         warning_line(
             "Open vSwitch is being removed too, so vswitchctl deletes its devices and moves this host's "
             f"addresses back to {', '.join(devices)}. The topologies remain in the database."

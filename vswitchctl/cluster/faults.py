@@ -83,7 +83,8 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
             yield _unwritable_fault(cluster)
         return
     unreachable = [member.address for member in cluster.members if not member.reachable]
-    if silent := [address for address in unreachable if address in listening]:
+    silent = [address for address in unreachable if address in listening]
+    if silent:
         yield Fault(
             "warning",
             f"this member receives no messages from {', '.join(silent)}, although it can connect there",
@@ -93,7 +94,8 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
                 + (f". {firewall}" if (firewall := describe_opening_ports()) else "")
             ),
         )
-    if missing := [address for address in unreachable if address not in listening]:
+    missing = [address for address in unreachable if address not in listening]
+    if missing:
         spare = (len(cluster.members) - 1) // 2 - len(unreachable)
         tolerance = (
             f"If more than {spare} of the remaining members fail, the database cluster stops accepting writes"

@@ -218,7 +218,8 @@ class Peers:
         headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **question.headers}
         if question.tenant:
             headers[TENANT_HEADER] = question.tenant
-        if (caller := CALLER.get()) is not None:
+        caller = CALLER.get()
+        if caller is not None:
             headers[ORIGIN_HEADER] = f"{caller.user[0].value} {caller.user[1]}".strip()
         query = [(name, value) for name, value in question.query if name != "host"]
         try:

@@ -39,7 +39,8 @@ def read_addresses(file: Path) -> set[str]:
 
 def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes]:
     for text, record in _read_records(file):
-        if changes := _changed_fields(record, addresses):
+        changes = _changed_fields(record, addresses)
+        if changes:
             changed = json.dumps(record | changes, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
             yield _header(changed) + changed
         else:

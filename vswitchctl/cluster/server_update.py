@@ -51,7 +51,8 @@ def restart_if_updated(settings: Settings, view: ClusterView) -> float | None:
     server = IntentServer(settings)
     if not view.replaced_file or view.damage or not can_spare_this_member(view):
         return None
-    if wait := seconds_until_turn(view, time.time()):
+    wait = seconds_until_turn(view, time.time())
+    if wait:
         return min(wait, POLL_INTERVAL)
     with lock_directory(settings.run_dir):
         if server.find_replaced_file() and server.daemon.is_program_usable():

@@ -69,7 +69,8 @@ def switch_paths(
     """
     further = defaultdict[str, set[str]](set)
     for end, bridge in migrating:
-        if (interface := layout.interface(end)) is not None:
+        interface = layout.interface(end)
+        if interface is not None:
             further[interface.network].add(bridge)
     shapes = {network: network_shape(links, network, further[network]) for network in layout.networks}
     paths = {shape: items.get(shape, compute_paths, shape) for shape in set(shapes.values())}

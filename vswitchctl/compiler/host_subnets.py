@@ -25,7 +25,8 @@ def find_subnet_conflict(topology: Topology, end: str, devices: Mapping[str, Dev
     if interface is None or type(topology.nodes[split_end(end)[0]]) is not HostPort:
         return ""
     for name, device in sorted(devices.items()):
-        if addresses := _overlapping(device.addresses, interface.ip):
+        addresses = _overlapping(device.addresses, interface.ip)
+        if addresses:
             return (
                 f"the host cannot have a port in network '{interface.network}', because its device '{name}' "
                 f"already has the address {min(addresses)} in that subnet"

@@ -255,7 +255,8 @@ class _NicLocator:
         """
         vifs = {}
         for device, marks in self._port_marks.items():
-            if (marked := self._netlink.owned.taps.get(device)) is not None:
+            marked = self._netlink.owned.taps.get(device)
+            if marked is not None:
                 vif = Vif(
                     device=device,
                     vm=marks.vm_id,

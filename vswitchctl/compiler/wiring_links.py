@@ -134,7 +134,8 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
     if any(_has_only_vlans(builder, end) for end in link.ends):
         return
     for end in link.ends:
-        if conflict := find_subnet_conflict(builder.topology, end, builder.facts.devices):
+        conflict = find_subnet_conflict(builder.topology, end, builder.facts.devices)
+        if conflict:
             builder.refuse(Section.INTERFACES.id(end), owner, f"{conflict}; {SUBNET_REMEDY}")
             builder.remarks[Owner(owner.topology, Section.INTERFACES.id(end))] = builder.remarks[owner]
             return

@@ -46,7 +46,8 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
     if choices or (former and (is_standalone or _is_alone_in_cluster(settings))):
         rows = _read_tables(settings, *NAME_TABLES, MEMBER)
         name = choose_name(rows, choices, name)
-        if former := {*former, settings.host} - {name}:
+        former = {*former, settings.host} - {name}
+        if former:
             _take_over(settings, rows, former, name)
         is_kept = is_kept or bool(rows[TOPOLOGY.name])
     if not settings.has_fixed_name and name != socket.gethostname():

@@ -81,7 +81,8 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
     if not Path(DEFAULTS).exists():
         tell("The service is not installed.")
         return
-    if nics := sorted(BootRecords(settings.state_dir, settings.run_dir).shared.read()):
+    nics = sorted(BootRecords(settings.state_dir, settings.run_dir).shared.read())
+    if nics:
         raise Conflict(
             f"cannot uninstall the service, because the host shares {', '.join(nics)} with a bridge and "
             "would be unreachable after the next boot",
@@ -92,7 +93,8 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
         launch.down(settings, False, report, lambda _: None)
         tell("Stopped the daemon and the intent database. Existing networks and the stored data are kept.")
     report("files")
-    if units := [path.name for file in SYSTEM_FILES if _is_present_unit(path := Path(file.path))]:
+    units = [path.name for file in SYSTEM_FILES if _is_present_unit(path := Path(file.path))]
+    if units:
         call_systemctl("disable", *units)
     for kept_file, reason in _delete_files():
         tell(f"Kept {kept_file}, because {reason}.")
@@ -167,7 +169,8 @@ def _install_files(command: Path, tell: launch.Report) -> None:
         LINK.symlink_to(command)
     for line in _run_checked(UPDATE_ETC).splitlines():
         tell(line.removeprefix("vswitchctl: "))
-    if restorecon := locate_program("restorecon"):
+    restorecon = locate_program("restorecon")
+    if restorecon:
         # A new file or directory inherits the SELinux label of its parent. -i skips the deleted files.
         _run_checked(restorecon, "-i", "-R", "/etc/libvirt/hooks", *(file.path for file in SYSTEM_FILES))
 

@@ -73,7 +73,8 @@ class AccessPlan:
         if self.adds_listener:
             saved = f"in {file}" if (file := config_file.path()) else "until the daemon is stopped"
             addresses = str(self.listener)
-            if existing := self.settings.api_addresses:
+            existing = self.settings.api_addresses
+            if existing:
                 addresses += f", in addition to {' and '.join(existing)}"
             yield f"accept HTTPS requests with a token on {addresses} (the setting api_listen, {saved})"
         if self.restarts:

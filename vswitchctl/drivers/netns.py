@@ -104,7 +104,8 @@ def find_processes(namespaces: Iterable[str]) -> dict[str, dict[int, str]]:
     processes: dict[str, dict[int, str]] = {}
     for process in Path("/proc").glob("[0-9]*") if by_inode else ():
         with suppress(OSError):  # The process has ended.
-            if (inode := (process / "net/dev").stat().st_ino) in by_inode:
+            inode = (process / "net/dev").stat().st_ino
+            if inode in by_inode:
                 command = (process / "comm").read_text(errors="replace").strip()
                 processes.setdefault(by_inode[inode], {})[int(process.name)] = command
     return processes

@@ -210,7 +210,8 @@ def separate_joined_zones(members: Mapping[str, tuple[JoinedNic, ...]]) -> dict[
     separated = dict(members)
     free = (zone for zone in reversed(ZONES) if zone not in used)
     for topology in sorted(members):
-        if replaced := dict(zip(sorted(zones[topology] & earlier), free, strict=False)):
+        replaced = dict(zip(sorted(zones[topology] & earlier), free, strict=False))
+        if replaced:
             nics = members[topology]
             separated[topology] = tuple(nic._replace(zone=replaced.get(nic.zone, nic.zone)) for nic in nics)
         earlier |= zones[topology]

@@ -180,7 +180,8 @@ class IntentClient:
     def close(self) -> None:
         """Disconnect from the database. Later calls raise Unreachable."""
         self._connection.close()
-        if (timer := self._timer) is not None:
+        timer = self._timer
+        if timer is not None:
             timer.cancel()
 
     @contextmanager

@@ -185,7 +185,8 @@ class IntentIdl(ReplicaIdl):
         if self.locate_servers is None or (self.in_step and time.monotonic() < self._next_server_lookup):
             return
         self._next_server_lookup = time.monotonic() + SERVER_LOOKUP_INTERVAL
-        if (remote := self.locate_servers()) != self.remote:
+        remote = self.locate_servers()
+        if remote != self.remote:
             self.remote = remote
             self._session.replace_remotes(remote.split(","))
 
@@ -403,7 +404,8 @@ class IntentConnection(Client):
                     f"{', '.join(hosts_of(self.remote))}"
                 ),
             )
-        if cause := explain_failed_write(error.get("details", ""), is_local=self.remote.startswith(UNIX)):
+        cause = explain_failed_write(error.get("details", ""), is_local=self.remote.startswith(UNIX))
+        if cause:
             raise ApplyError(
                 f"the intent database cannot store the change: {cause}",
                 "free some space on that disk, and try again",

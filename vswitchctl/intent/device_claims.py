@@ -34,7 +34,8 @@ class Claims(dict[tuple[str, str], Mapping[str, str]]):
 
     def find_conflict(self, host: str, resource: str) -> Mapping[str, str] | None:
         """Return the claim of the same resource, or of an overlapping subnet or range of ports."""
-        if (wanted := _extent(resource)) is None:
+        wanted = _extent(resource)
+        if wanted is None:
             return self.get((host, resource))
         space, first, last = wanted
         extents = self._extents.get((host, space), ())
@@ -44,7 +45,8 @@ class Claims(dict[tuple[str, str], Mapping[str, str]]):
     def _extents(self) -> Mapping[tuple[str, str], list[tuple[int, int, Mapping[str, str]]]]:
         extents = defaultdict[tuple[str, str], list[tuple[int, int, Mapping[str, str]]]](list)
         for (host, resource), row in self.items():
-            if (extent := _extent(resource)) is not None:
+            extent = _extent(resource)
+            if extent is not None:
                 extents[host, extent[0]].append((extent[1], extent[2], row))
         return extents
 
@@ -73,7 +75,8 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
     The resource may be in use in the same topology or in a different topology.
     """
     for name, network in topology.networks.items() if topology.hosts else ():
-        if owner := others.get((EVERYWHERE, f"vni:{network.vni}")):
+        owner = others.get((EVERYWHERE, f"vni:{network.vni}"))
+        if owner:
             raise Conflict(
                 f"network '{name}' cannot have the VNI {network.vni}, because topology '{owner['topology']}' "
                 f"uses that VNI for its object {owner['entity']}",

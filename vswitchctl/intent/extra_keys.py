@@ -29,7 +29,8 @@ def keys_without_column(table: Table) -> dict[str, Any]:
         elif codec is not None and codec.nested_keys:
             # Unwrap an optional type, so that `Log | None` becomes `Log`.
             model: Any = next(iter(get_args(field.annotation)), field.annotation)
-            if nested_keys := model.model_fields.keys() - codec.nested_keys:
+            nested_keys = model.model_fields.keys() - codec.nested_keys
+            if nested_keys:
                 keys[name] = nested_keys
     return keys
 

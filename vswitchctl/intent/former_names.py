@@ -89,7 +89,8 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
                 for _, key in elements(row["claims"])
                 if claims[key]["host"] == home
             }
-            if rivals := sorted({taken[device] for device in own.values() if device in taken}):
+            rivals = sorted({taken[device] for device in own.values() if device in taken})
+            if rivals:
                 adoption.problems.append(
                     f"topology '{topology}' does not run, because it was applied when this host was called "
                     f"'{home}', and topology '{rivals[0]}' now has some of its devices or conntrack zones. "

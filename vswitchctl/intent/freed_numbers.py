@@ -107,7 +107,8 @@ def _registered(tables: Any) -> set[str]:
 
 def _with_lagging_hosts(tables: Any) -> Iterator[tuple[Any, tuple[str, ...]]]:
     """Yield each record of freed numbers, with the hosts that have neither caught up nor been forgotten."""
-    if rows := tables[FREED_NUMBERS].rows.values():
+    rows = tables[FREED_NUMBERS].rows.values()
+    if rows:
         registered = _registered(tables)
         progress = _read_progress(tables)
         for row in sorted(rows, key=lambda row: (row.topology, row.generation)):

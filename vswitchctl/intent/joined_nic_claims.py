@@ -133,7 +133,8 @@ class Claims:
         self.holders: dict[str, str] = {}
         self.by_domain = defaultdict[str, list[JoinedNic]](list)
         for row in rows:
-            if reason := _validation_error(row) or _impersonation_error(row, local_nics or {}):
+            reason = _validation_error(row) or _impersonation_error(row, local_nics or {})
+            if reason:
                 self._refuse(row, reason)
             else:
                 self.by_domain[row.domain].append(row)

@@ -98,7 +98,8 @@ def find_shifts(
     """
     moved = defaultdict[str, list[tuple[str, int, int]]](list)
     for entity, source in current.items():
-        if (old_source := stored.get(entity, source)) != source:
+        old_source = stored.get(entity, source)
+        if old_source != source:
             (old_file, old_line) = _split_source(old_source)
             (file, line) = _split_source(source)
             if file == old_file and line and old_line:

@@ -90,7 +90,8 @@ class ReleaseNicsCommand(IntentCommand):
             # A waiting replacement VM has other addresses. Its host writes the deleted row again.
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
             reservations = notes[nic.topology].reservations if nic.topology in notes else {}
-            if earlier := reservations.get((nic.network, nic.mac)):
+            earlier = reservations.get((nic.network, nic.mac))
+            if earlier:
                 txn.add_op(earlier.note.deletion())
             if nic.ip:
                 txn.add_op(reservation_note(nic.topology, nic.network, nic.mac, nic.ip).insertion())

@@ -404,7 +404,8 @@ class _RowRefresher:
         self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
     ) -> dict[Key, Part]:
         """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
-        if (edited := self._edit_child_list(part, column, table, uuids, keys)) is not None:
+        edited = self._edit_child_list(part, column, table, uuids, keys)
+        if edited is not None:
             return edited
         # Use integers as keys, because looking up a UUID object takes ten times as long.
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}

@@ -95,7 +95,8 @@ class Reporter:
 
     def _write_next(self) -> float | None:
         """Write one pending report, and return the seconds until the next run."""
-        if (delay := self._retry_time - time.monotonic()) > 0:
+        delay = self._retry_time - time.monotonic()
+        if delay > 0:
             return delay
         with self._lock:
             if not self._pending:

@@ -71,7 +71,8 @@ class Restore:
         self._maintenance = DatabaseMaintenance(settings)
         self._remote = self._maintenance.remote
         self._schema = read_schema(self._remote, DATABASE)
-        if missing := (KEPT_TABLES | {tables.FREED_NUMBERS}) - self._schema["tables"].keys():
+        missing = (KEPT_TABLES | {tables.FREED_NUMBERS}) - self._schema["tables"].keys()
+        if missing:
             raise UserError(
                 f"the database is older than this release, and has no table {min(missing)}",
                 "upgrade the database first: vswitchctl db upgrade",
@@ -191,7 +192,8 @@ class _Plan:
                 "host. The daemon is restarted"
             )
         for row in sorted(self._backup[TOPOLOGY].values(), key=lambda row: str(row["name"])):
-            if missing := sorted(hosts_of(row) - self._site - former):
+            missing = sorted(hosts_of(row) - self._site - former)
+            if missing:
                 yield (
                     f"topology '{row['name']}' needs hosts that are not part of this site yet: "
                     f"{', '.join(missing)}. Their networks come back when they join the cluster under these "
@@ -226,14 +228,16 @@ class _Plan:
             )
 
     def _topology_warnings(self) -> Iterator[str]:
-        if removed := sorted(_names(self._current, TOPOLOGY) - self._topologies):
+        removed = sorted(_names(self._current, TOPOLOGY) - self._topologies)
+        if removed:
             yield f"the restore destroys the topologies that the backup does not have: {', '.join(removed)}"
         for row in self._backup[tables.CONFIRMATION].values():
             yield (
                 f"generation {row['generation']} of topology '{row['topology']}' was not confirmed at the "
                 "time of the backup, so it is rolled back after its deadline. To keep it, apply it again"
             )
-        if unreadable := sorted(self._unreadable_files()):
+        unreadable = sorted(self._unreadable_files())
+        if unreadable:
             yield (
                 f"the comments and the layout of these topology files are lost: {', '.join(unreadable)}. "
                 "This host lacks the key of the stored text, but the topologies themselves are complete"

@@ -110,7 +110,8 @@ def _build_model(part: Part) -> Any:
         attribute: codec.decode(part.columns[table.column(attribute)])
         for attribute, codec in table.columns.items()
     }
-    if extra_keys := part.columns.get(EXTRA_KEYS):
+    extra_keys = part.columns.get(EXTRA_KEYS)
+    if extra_keys:
         try:
             merge_extra_keys(extra_keys, value)
         except ValueError as error:

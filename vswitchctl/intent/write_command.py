@@ -260,7 +260,8 @@ class WriteCommand(UserWrite):
             old, new = forms_of(change, before, after.topology, ordered)
         kind: GenerationKind = "apply"
         text = summary(old, new)
-        if (target := self._request.rolled_back_to) is not None:
+        target = self._request.rolled_back_to
+        if target is not None:
             kind = "rollback"
             text = f"{unconfirmed_prefix(self._request.unconfirmed)}to generation {target}: {text}"
         elif before is not None and before.topology == after.topology:

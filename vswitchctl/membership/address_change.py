@@ -96,7 +96,8 @@ class AddressChange:
             raise UserError(f"--member gives this host another address than {ip}", "correct one of the two")
         owners = {address: name for name, member in members.items() for address in member.location.ips}
         for name, address in {**self._hints, self._host: ip}.items():
-            if (owner := owners.setdefault(address, name)) != name:
+            owner = owners.setdefault(address, name)
+            if owner != name:
                 raise Conflict(
                     f"host '{name}' cannot have the address {address}, because member '{owner}' has it",
                     f"choose another address, or change the address of host '{owner}' first",
@@ -159,11 +160,12 @@ class AddressChange:
         decisions.check_addresses_are_free(roster, self._host, self._location)
         if has_majority or any(is_absent(str(ip)) for ip in self._role.location().ips):
             return
-        if outdated := sorted(
+        outdated = sorted(
             name
             for name, version in store.daemon_versions().items()
             if name in roster.contacts and name != self._host and parse_version(version) < FIRST_RELEASE
-        ):
+        )
+        if outdated:
             raise Conflict(
                 f"these hosts could not follow this member to a new address: {', '.join(outdated)}",
                 "upgrade these hosts first",

@@ -66,7 +66,8 @@ class Administration:
 
     def _check_own_address(self, roster: Roster) -> None:
         """Refuse a token that would lead the new host to an address at which this member does not listen."""
-        if (member := roster.cluster.members.get(self._host)) is None:
+        member = roster.cluster.members.get(self._host)
+        if member is None:
             return
         ip = member.location.ip
         if is_absent(str(ip)) or ip != configured_location(self._settings).ip:
@@ -106,7 +107,8 @@ class Administration:
                 "vswitchctl cluster set-address ADDRESS",
             )
         roster = self._store.read()
-        if unregistered := sorted(self._unregistered_hosts(roster) - {name}):
+        unregistered = sorted(self._unregistered_hosts(roster) - {name})
+        if unregistered:
             raise Conflict(
                 "a removal replaces the CA, but these hosts cannot receive a new certificate: "
                 f"{', '.join(unregistered)}",
@@ -117,7 +119,8 @@ class Administration:
             self._credentials.ca_key(trust.signer)
         names = {contact.location.raft: host for host, contact in roster.contacts.items()}
         servers = self._database.raft_status().members
-        if unknown := [server.address for server in servers if server.address not in names]:
+        unknown = [server.address for server in servers if server.address not in names]
+        if unknown:
             raise Conflict(
                 f"the database server {unknown[0]} belongs to no registered host",
                 f"if its host no longer exists, first run: vswitchctl db leave --member {unknown[0]}",

@@ -127,7 +127,8 @@ class Agent:
     def _renew_identity(self, cluster: ClusterRecord, request: Request) -> None:
         """Replace an identity that is not valid yet, as soon as the members accept the replacement."""
         credentials = self._credentials
-        if (draft := credentials.draft_identity(self._host)) is None:
+        draft = credentials.draft_identity(self._host)
+        if draft is None:
             return
         renewal = request.changed(identity=draft.read_text())
         key = credentials.identity_key_file
@@ -169,7 +170,8 @@ class Agent:
     def install(self, grant: Grant) -> None:
         for certificate in self._credentials.install(grant):
             LOG.info("renewed the certificate %s", certificate)
-        if (saved := self._credentials.saved_record()) is not None:
+        saved = self._credentials.saved_record()
+        if saved is not None:
             self._role.close_retired_connections(saved, grant.cluster)
         # The record is saved last, so that an interrupted installation is repeated.
         self._credentials.save_record(grant.cluster)

@@ -42,7 +42,8 @@ class Announcer:
         hosts = [name for name in roster.contacts if roster.hosts[name].needs_announcement]
         if hosts and all(reply.done() for reply in self._replies.values()):
             for name, reply in self._replies.items():
-                if error := reply.exception():
+                error = reply.exception()
+                if error:
                     LOG.debug("cannot announce the address of this member to host %s: %s", name, error)
                 else:
                     reply.result().content.close()

@@ -87,7 +87,8 @@ class Credentials:
 
     def ca_key(self, ca: str) -> str:
         """Return the key of a CA. Raises Unreachable if this host has not received the key."""
-        if key := read_if_present(self._ca_key_file(ca)):
+        key = read_if_present(self._ca_key_file(ca))
+        if key:
             return key
         raise Unreachable("the member has not received the current CA keys yet", "try again")
 

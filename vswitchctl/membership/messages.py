@@ -97,10 +97,12 @@ def receive_message(connection: socket.socket) -> bytes:
     deadline = time.monotonic() + MESSAGE_TIMEOUT
     message = b""
     while not message.endswith(b"\n"):
-        if (remaining := deadline - time.monotonic()) <= 0:
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
             raise TimeoutError("the message did not arrive in time")
         connection.settimeout(remaining)
-        if not (chunk := connection.recv(MAX_MESSAGE_BYTES)):
+        chunk = connection.recv(MAX_MESSAGE_BYTES)
+        if not chunk:
             raise ConnectionError("the connection was closed before the end of the message")
         message += chunk
         if len(message) > MAX_MESSAGE_BYTES:

@@ -93,7 +93,8 @@ class MembershipServer:
                 if not self._closed.wait(ACCEPT_RETRY_INTERVAL):
                     LOG.error("the membership service cannot accept connections: %s", error)
                 continue
-            if (slots := self._reserve_slots(site_of(ip))) is None:
+            slots = self._reserve_slots(site_of(ip))
+            if slots is None:
                 connection.close()
                 self._warn(ip, "the client opens too many connections")
             else:

@@ -170,7 +170,8 @@ def _check_can_join(settings: Settings, token: JoinToken, replace: bool) -> None
             "remove the host from that cluster with 'vswitchctl cluster remove', and then add --replace. To "
             "change only its address, run: vswitchctl cluster set-address ADDRESS",
         )
-    if topologies := sorted(Cluster(settings).own_topologies()):
+    topologies = sorted(Cluster(settings).own_topologies())
+    if topologies:
         raise Conflict(
             f"joining would delete the topologies of this host: {', '.join(topologies)}",
             "add --replace to delete the topologies, or create the cluster on this host instead",

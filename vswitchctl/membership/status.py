@@ -158,7 +158,8 @@ def _find_faults(
     is_member = name in roster.cluster.members
     if name == settings.host and (lost := [ip for ip in map(str, location.ips) if is_absent(ip)]):
         yield _Fault("address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}")
-    if closed := connections.closed_ports(name):
+    closed = connections.closed_ports(name)
+    if closed:
         ports = describe_ports(closed)
         remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
         firewall = describe_opening_ports(name) if name == settings.host else ""
@@ -168,12 +169,15 @@ def _find_faults(
             + (f"; {ADDRESS_REMEDY}" if location.peer_port in closed else "")
             + (f". {firewall}" if firewall else ""),
         )
-    if unreached := connections.unreached_ports(name):
+    unreached = connections.unreached_ports(name)
+    if unreached:
         state = f"cannot reach {_describe_unreached(unreached)}"
         yield _Fault(state, f"host {name} {state}; {FIREWALL_REMEDY} on either host")
-    if failure := connections.failures.get(name):
+    failure = connections.failures.get(name)
+    if failure:
         yield _Fault("daemon does not reply", failure)
-    if report := connections.reports.get(name):
+    report = connections.reports.get(name)
+    if report:
         if abs(skew := report.time - connections.time) > MAX_JOIN_SKEW:
             difference = f"{abs(skew) / 60:.0f} minutes {'ahead of' if skew > 0 else 'behind'}"
             yield _Fault(
@@ -214,11 +218,13 @@ def _find_problems(
         yield "the database has no majority, so the cluster accepts no changes"
     if roster.cluster.rotation:
         yield "the cluster is replacing a CA, and still accepts the certificates of the old CA"
-    if (wanted := decisions.wanted_member_count(roster)) != len(roster.cluster.members):
+    wanted = decisions.wanted_member_count(roster)
+    if wanted != len(roster.cluster.members):
         yield f"the cluster is changing the number of its members to {wanted}"
     explained = {name: fault.problem for name, fault in faults.items() if fault and fault.problem}
     yield from explained.values()
-    if names := [host.name for host in hosts if host.state != "ready" and host.name not in explained]:
+    names = [host.name for host in hosts if host.state != "ready" and host.name not in explained]
+    if names:
         yield f"these hosts are not ready: {', '.join(names)}; run 'vswitchctl doctor' on these hosts"
 
 

@@ -117,7 +117,8 @@ class ArrivedVms:
             if arrival.running and not arrival.ported and guest.at == self.host != arrival.host
             if guest.state is GuestState.RUNNING and guest.topology in intent
         }
-        if new_copies := copies.keys() - self._copies:
+        new_copies = copies.keys() - self._copies
+        if new_copies:
             for arrival in new_copies:
                 self._announce(copies[arrival], intent[arrival.topology])
             announce_now(self.loop, floating_ip_frames(self.loop.snapshot().last_pass))

@@ -101,7 +101,8 @@ class OutgoingMigrations:
         own_moves = set(moves)
         for guest in guests:
             key = guest.topology, guest.node
-            if (migration := self._ways.get(key)) is None:
+            migration = self._ways.get(key)
+            if migration is None:
                 continue
             if not migration.handover and migration.move is not None and migration.move in own_moves:
                 migration.handover = self._handover(migration.move)

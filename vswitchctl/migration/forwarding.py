@@ -93,7 +93,8 @@ class RemoteMigrations:
             response.read()
 
     def _follow(self, path: str, request: MigrationWay, view: type[Progress]) -> Generator[Progress]:
-        if source := self._peers.registered().get(self._source_host):
+        source = self._peers.registered().get(self._source_host)
+        if source:
             request.check_release(self._source_host, source.version)
         with self._send("POST", path, request.model_dump_json(exclude_defaults=True).encode()) as response:
             for line in response.iter_lines():

@@ -289,7 +289,8 @@ class ConnectionReceiver:
         if not interface.emptied:
             table.empty(zone)
             interface.emptied = True
-        if (stored := self.read().get(interface.owner.topology)) is not None:
+        stored = self.read().get(interface.owner.topology)
+        if stored is not None:
             copy_learned_addresses(self.peers, interface.source, stored.topology, interface.end)
         reading, changes = request_connections(
             self.peers, interface.source, interface.holder, interface.reading

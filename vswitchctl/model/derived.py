@@ -188,11 +188,13 @@ def _cached(
         version_key = _key(inputs)
         argument_key = _key(arguments)
         results = topology.derived_cache.results_of(function)
-        if (result := results.find(version_key, argument_key)) is not _MISSING:
+        result = results.find(version_key, argument_key)
+        if result is not _MISSING:
             return result
         # A change wakes several threads at once. One computes the result, and the others wait for it.
         with results.lock:
-            if (result := results.find(version_key, argument_key)) is not _MISSING:
+            result = results.find(version_key, argument_key)
+            if result is not _MISSING:
                 return result
             result = function(_restrict(subject, sections, stored), *arguments)
             if compare is not None:

@@ -105,7 +105,8 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
 
 def _drops_packet(actions: str) -> bool:
     for action in _split_actions(actions):
-        if length_check := _LENGTH_CHECK.fullmatch(action):
+        length_check = _LENGTH_CHECK.fullmatch(action)
+        if length_check:
             *_, short_branch = _split_actions(length_check[1])
             if not _drops_packet(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
@@ -172,7 +173,8 @@ def parse_sizes(text: str) -> dict[str, int]:
     sizes: dict[str, int] = {}
     datapath = ""
     for line in text.splitlines():
-        if match := _DATAPATH.fullmatch(line):
+        match = _DATAPATH.fullmatch(line)
+        if match:
             datapath = match[1]
         elif datapath and (current := _CURRENT.match(line)):
             sizes[datapath] = int(current[1])
@@ -184,7 +186,8 @@ def parse_ports(text: str) -> Ports:
     ports: dict[tuple[str, int], tuple[str, str, int]] = {}
     datapath = bridge = ""
     for line in text.splitlines():
-        if match := re.match(r"(netdev|system)@ovs-\1: ", line):
+        match = re.match(r"(netdev|system)@ovs-\1: ", line)
+        if match:
             datapath = match[1]
         elif match := _BRIDGE.fullmatch(line):
             bridge = match[1]

@@ -178,7 +178,8 @@ def _action_words(action: str, names: Names) -> str:
     if kind == "load" and (loaded := _load_words(rest, names)):
         return loaded
     for pattern, words in _ACTION_FORMATTERS:
-        if match := pattern.match(action):
+        match = pattern.match(action)
+        if match:
             return words(match, names)
     return action
 

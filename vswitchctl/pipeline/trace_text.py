@@ -178,7 +178,8 @@ class _TraceParser:
         indent = len(line) - len(line.lstrip())
         if self._is_in_oversized_branch(line, text, indent) or self._is_in_punt_table(line, indent):
             return
-        if bridge := _BRIDGE.match(line):
+        bridge = _BRIDGE.match(line)
+        if bridge:
             self._enter(len(bridge[1]), bridge[2])
         elif self.levels and text.strip("-"):
             self._leave(indent)
@@ -221,7 +222,8 @@ class _TraceParser:
         After a check_pkt_larger action, Open vSwitch prints both possible outcomes. The outcome for an
         oversized packet comes first, and ends when the indentation decreases.
         """
-        if length_check := _LENGTH_CHECK.match(text):
+        length_check = _LENGTH_CHECK.match(text)
+        if length_check:
             self.measures = (indent, int(length_check[1]))
             self.long = False
         elif self.measures is not None and text:
@@ -269,13 +271,16 @@ class _TraceParser:
             level.bodies[indent] = level.step
             level.fresh = False
         step = level.bodies.get(indent, level.step)
-        if fork := _FORK.search(text):
+        fork = _FORK.search(text)
+        if fork:
             self.forks.append((level.bridge, int(fork[1]), step))
-        if output := _OUTPUT.search(text):
+        output = _OUTPUT.search(text)
+        if output:
             self.outputs.append(Output(level.bridge, int(output[1]), level.vid, step, level.vni))
         elif text.upper() == "IN_PORT":
             self.outputs.append(Output(level.bridge, self.in_port, level.vid, step))
-        if tag := _TAG.match(text):
+        tag = _TAG.match(text)
+        if tag:
             level.vid = int(tag[1]) & 0xFFF
         elif tunnel_id := _TUNNEL_ID.match(text):
             level.vni = int(tunnel_id[1], 0)

@@ -47,7 +47,8 @@ def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
     for fact in _inspect_directory(pki.members, settings.host):
         yield replace(fact, home=str(pki.members.path), is_managed=is_managed)
     # An identity does not expire, so it is of interest only if it is not valid yet.
-    if (identity := _inspect_certificate(pki.identity)).starts > time.time():
+    identity = _inspect_certificate(pki.identity)
+    if identity.starts > time.time():
         yield replace(identity, is_managed=True)
     if settings.api_listen and settings.api_cert != pki.certificate:
         yield _inspect_certificate(settings.api_cert, key=settings.api_key)

@@ -33,7 +33,8 @@ def assertion_issues(
     """
     invalid = dict.fromkeys(list_assertions(topology.expect), INVALID_TOPOLOGY)
     outcomes = decide_assertions(topology) if is_valid else invalid
-    if failed := {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}:
+    failed = {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}
+    if failed:
         former = decide_stored_assertions(stored.topology)
         tolerated = {(one.text, outcome.status) for one, outcome in former.items()}
         is_restored = is_rollback()

@@ -97,7 +97,8 @@ class ClusterOperations:
 
     def _combine(self, own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
         """Combine the progress of all hosts. A host that a later change has removed will never report."""
-        if unreported := spread.hosts - reports.keys():
+        unreported = spread.hosts - reports.keys()
+        if unreported:
             stored = self._database.read().get(own.topology)
             if stored is None or stored.generation > own.generation:
                 removed = unreported - (stored.hosts if stored else frozenset())

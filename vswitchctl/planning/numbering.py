@@ -151,7 +151,8 @@ def _returning_networks(
 
 def _explain_held_numbers(freed: Iterable[Freed]) -> str:
     text = "A freed number is given out again only in a later change, when all hosts have stopped using it"
-    if hosts := sorted({host for record in freed for host in record.lagging}):
+    hosts = sorted({host for record in freed for host in record.lagging})
+    if hosts:
         return f"{text}. Bring these hosts in sync, or forget them: {list_some(hosts)}"
     return text
 

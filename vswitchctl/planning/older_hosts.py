@@ -41,7 +41,8 @@ def refuse_new_keys(
     that it writes are checked, unless it adds a host, which must understand the whole topology.
     """
     written = topology if change is None or change.written("hosts") else change.applied_alone(topology.name)
-    if releases := required_releases(written):
+    releases = required_releases(written)
+    if releases:
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)
 
 

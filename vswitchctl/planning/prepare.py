@@ -133,7 +133,8 @@ def _with_free_addresses(topology: Topology, basis: Basis) -> Topology:
     """Assign addresses that no joined NIC has. Use a reserved address only if no other address is free."""
     before = basis.stored.topology
     taken = addresses(basis.joined_nics.get(before.name, ()))
-    if reserved := basis.reserved.get(before.name):
+    reserved = basis.reserved.get(before.name)
+    if reserved:
         kept = {(one.network, ip.partition("/")[0]) for one in before.endpoints().values() for ip in one.ip}
         avoided = {address: mac for address, mac in reserved.items() if address not in kept}
         with suppress(NoAddressLeft):
@@ -155,7 +156,8 @@ def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored:
     # Flows can be counted only in a valid topology.
     if not remaining and not change.only_removes:
         names = policy_subject(topology, before).acls if is_policy_only else None
-        if too_large := tuple(entity_errors(topology, "acls", names, place)):
+        too_large = tuple(entity_errors(topology, "acls", names, place))
+        if too_large:
             accepted = set(_oversized_acls(before))
             _refuse(error for error in too_large if (error.path, error.message) not in accepted)
         _refuse(limit_errors(topology, merged.sources, versions, POLICY_LIMITS))
@@ -186,7 +188,8 @@ def _versions(request: ChangeRequest, stored: Stored) -> Iterable[Topology]:
 
 
 def _refuse(errors: Iterable[Finding]) -> None:
-    if findings := sort_findings(errors):
+    findings = sort_findings(errors)
+    if findings:
         raise InvalidTopology(findings)
 
 

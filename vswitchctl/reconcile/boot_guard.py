@@ -130,6 +130,7 @@ class BootGuard(Watcher):
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}
         for nic, device in host_devices.items():
-            if kinds := configuration_of(uses.get(device, DeviceUse())):
+            kinds = configuration_of(uses.get(device, DeviceUse()))
+            if kinds:
                 texts[nic] = "".join(f"{kind}\n" for kind in sorted(kinds))
         self._records.used.write(texts)

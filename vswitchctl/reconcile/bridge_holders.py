@@ -81,7 +81,8 @@ def find_bridge_holders(
     interfaces = {name: interfaces_by_link(stored.topology) for name, stored in intent.items()}
 
     def holder(owner: Owner) -> Holder:
-        if (stored := intent.get(owner.topology)) is None:
+        stored = intent.get(owner.topology)
+        if stored is None:
             return Holder(owner)
         return holder_of(stored.topology, interfaces[owner.topology].get(owner.entity, owner.entity))
 

@@ -58,7 +58,8 @@ class HolderFile:
         """Replace the saved entries. A failure is only logged, so that a full disk stops no change."""
         if self._path is None:
             return
-        if rows := list(entries):
+        rows = list(entries)
+        if rows:
             self._write(partial(write_private, self._path, json.dumps(rows).encode()))
         else:
             self._write(partial(self._path.unlink, missing_ok=True))

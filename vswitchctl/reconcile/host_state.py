@@ -357,7 +357,8 @@ class HostState:
 
     def _compiler_facts(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
         heard = ovs.heard
-        if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
+        ignored = IGNORED_HEARTBEATS.value_in(self.submitted)
+        if ignored:
             heard = {port: marks - ignored for port, marks in heard.items()}
         return replace(
             self.facts(ovs, netlink),

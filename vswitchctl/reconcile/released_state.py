@@ -113,5 +113,6 @@ class ReleasedState:
         self._openflow.forget_counts([mark for mark in counted if without_rule(mark) in cookies])
 
     def _change_flows(self, add: FlowTable, remove: Collection[bytes], purpose: str) -> None:
-        if refused := self._openflow.apply(self._bridge, add, remove):
+        refused = self._openflow.apply(self._bridge, add, remove)
+        if refused:
             raise ApplyError(f"the switch refused to {purpose}: {refused[0].message}")

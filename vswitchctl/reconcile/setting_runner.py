@@ -71,7 +71,8 @@ class SettingRunner(Watcher):
         """Wait for the running settings, and let each prepare for a time without the daemon."""
         self._scheduler.close()
         for run in self._runs:
-            if (thread := run.thread) is not None:
+            thread = run.thread
+            if thread is not None:
                 thread.join()
             if self._inputs is not None:
                 try:

@@ -62,7 +62,8 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
                     # RFC 5227 section 2.6 allows a broadcast reply. Such a reply contains the probe's MAC
                     # address only in the ARP target field.
                     for prober in (frame[_DESTINATION_MAC], frame[_ARP_TARGET_MAC]):
-                        if uuid := targets.get((prober, sender_ip)):
+                        uuid = targets.get((prober, sender_ip))
+                        if uuid:
                             conflicts[uuid] = f"{sender_mac} already replies for the address {sender_ip}"
     except OSError as error:
         raise ApplyError(

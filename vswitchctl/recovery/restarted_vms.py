@@ -78,7 +78,8 @@ class RestartedVms(Worker):
                 LOG.warning("host %s keeps its VMs: %s", host, obstacle)
         if waiting:
             return max(0.0, next_round - time.monotonic())
-        if (delay := self._prune_time - time.monotonic()) > 0:
+        delay = self._prune_time - time.monotonic()
+        if delay > 0:
             return delay
         self._prune_time = time.monotonic() + PRUNE_INTERVAL
         self._local_store.prune_recoveries()

@@ -56,7 +56,8 @@ def find_running_vms(host: str, intent: Intent, observed: ObservedDomains) -> It
         index = _index_vms(stored.topology) if stored.concerns(host) else {}
         for domain in domains:
             for name, node, place, macs in (*index.get(domain.name, ()), *index.get(domain.uuid, ())):
-                if taps := {(domain.uuid, nic.device) for nic in domain.interfaces if nic.mac in macs}:
+                taps = {(domain.uuid, nic.device) for nic in domain.interfaces if nic.mac in macs}
+                if taps:
                     yield RunningVm(stored, name, node, domain, place or host, taps)
 
 

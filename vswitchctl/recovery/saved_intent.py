@@ -97,7 +97,8 @@ class SavedIntent(Worker):
     def _restore(self) -> float | None:
         if not self._file.path.exists():
             return None
-        if (delay := self._restore_time - time.monotonic()) > 0:
+        delay = self._restore_time - time.monotonic()
+        if delay > 0:
             return delay
         saved_at = self._file.saved_at()
         self._before_restore()

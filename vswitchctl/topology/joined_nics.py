@@ -345,9 +345,11 @@ class _JoinedNicCollector:
                 "the NIC's MAC address is a multicast address or all zeros; give the NIC another MAC address"
             )
         for network in networks:
-            if use := self._reserved.use(network, mac):
+            use = self._reserved.use(network, mac)
+            if use:
                 yield f"the NIC's MAC address is reserved for {use}; give the NIC another MAC address"
-            if user := self._allowed.get((network, mac)):
+            user = self._allowed.get((network, mac))
+            if user:
                 yield (
                     f"the NIC's MAC address is already listed under the key 'allowed' of {user}; give "
                     "the NIC another MAC address"

@@ -145,7 +145,8 @@ def announce_address(announcement: Announcement, request: Request) -> None:
 
     The host uses the address only if the server there has the identity of the member.
     """
-    if (members := peers_of(request).members) is None:
+    members = peers_of(request).members
+    if members is None:
         raise Conflict("this host belongs to no cluster")
     members.accept_announcement(caller_of(request).host, announcement.address)
 

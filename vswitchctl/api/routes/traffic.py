@@ -49,7 +49,8 @@ def reachability(
     stored = host.inventory.stored(name)
     matrix = ExpectedMatrix(stored.topology, _list_all_classes(stored.topology))
     ends = select_endpoints(matrix, within)
-    if (count := len({matrix.class_of[end] for end in ends})) > MAX_MATRIX_GROUPS:
+    count = len({matrix.class_of[end] for end in ends})
+    if count > MAX_MATRIX_GROUPS:
         raise UserError(
             f"the matrix would have {count} groups of endpoints, but the limit is {MAX_MATRIX_GROUPS}",
             "select one tenant or one network",

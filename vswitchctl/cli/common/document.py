@@ -45,7 +45,8 @@ def plan_file(
     The daemon parses YAML files, because its cache makes it faster than the CLI. If the daemon is unreachable
     or too old, the CLI parses the file.
     """
-    if (yaml_file := read_yaml_file(file)) is not None:
+    yaml_file = read_yaml_file(file)
+    if yaml_file is not None:
         try:
             plan = client.plan(yaml_file, flows=flows, impact=impact)
         except (Unreachable, UserError) as error:

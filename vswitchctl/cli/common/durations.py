@@ -20,7 +20,8 @@ def parse_duration(text: str) -> int | None:
 def parse_since(text: str) -> datetime:
     """Convert an age such as '10m', or an ISO 8601 time, to a point in time. The default zone is local."""
     try:
-        if (seconds := parse_duration(text)) is not None:
+        seconds = parse_duration(text)
+        if seconds is not None:
             return datetime.now(UTC) - timedelta(seconds=seconds)
         return datetime.fromisoformat(text).astimezone(UTC)
     except (ValueError, OverflowError) as error:

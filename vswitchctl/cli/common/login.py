@@ -11,7 +11,8 @@ from vswitchctl.model.views.api_requests import USER_HEADER, USER_NAME
 
 def login_name() -> str:
     """Return the name with which the user has logged in, even after sudo or su, or '' if it is unknown."""
-    if name := os.environ.get("SUDO_USER"):
+    name = os.environ.get("SUDO_USER")
+    if name:
         return name
     with suppress(OSError):  # A service or a container has no login session.
         return os.getlogin()

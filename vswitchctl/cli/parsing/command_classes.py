@@ -114,7 +114,8 @@ class Command(TyperCommand):
         word = ctx.params.get(selector) if selector else None
         may_mean_all = word in READ_VERBS and not ctx.params.get("flush") and not ctx.params.get("show")
         self._resolve_topologies(ctx, skip=selector if may_mean_all else None)
-        if (output := str(ctx.params.get("output"))) in DATA_FORMATS and "json" in ctx.params:
+        output = str(ctx.params.get("output"))
+        if output in DATA_FORMATS and "json" in ctx.params:
             note_line(
                 f"this command uses -o for the output file, so the output goes to a file named '{output}'. "
                 f"For {output.upper()} output, use --{output}"
@@ -160,7 +161,8 @@ class Command(TyperCommand):
     def format_options(self, ctx: Any, formatter: Any) -> None:
         options = [param for param in self.get_params(ctx) if param not in self._arguments]
         for title, parameters in (("Arguments", self._arguments), ("Options", options)):
-            if records := help_records(parameters, ctx):
+            records = help_records(parameters, ctx)
+            if records:
                 with formatter.section(title):
                     formatter.write_dl(records)
 

@@ -155,7 +155,8 @@ def take_leading_formats(group: Any, arguments: Sequence[str]) -> tuple[list[str
         if word.option is None:
             break
         position += len(word.typed)
-        if name := requested_format(word, options):
+        name = requested_format(word, options)
+        if name:
             format_options.append("--json" if name == "json" else YAML_FLAG)
         else:
             other_options += word.typed

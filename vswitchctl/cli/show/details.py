@@ -168,7 +168,8 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
     if not fields.get("domain"):
         omitted.add("joined")
     fields = {name: value for name, value in fields.items() if name not in {*omitted, "source"}}
-    if health := health_of(site, noun, view):
+    health = health_of(site, noun, view)
+    if health:
         fields |= {"health": health.health, "health_reason": health.reason, "remedy": health.remedy}
     return {**fields, "source": _source(site, match)}
 

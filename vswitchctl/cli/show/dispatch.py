@@ -148,7 +148,8 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
 def _search_all(site: Site, name: str) -> list[Match]:
     """Search all object types for objects with the given name."""
     for group in SEARCH_ORDER:
-        if matches := [match for plural in group for match in _search(site, plural, name)]:
+        matches = [match for plural in group for match in _search(site, plural, name)]
+        if matches:
             break
     # If both libvirt and the topology describe a VM, show libvirt's data, which is more detailed.
     if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):

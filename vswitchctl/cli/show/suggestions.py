@@ -55,7 +55,8 @@ def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
 
     usual_names = list(dict.fromkeys(next(iter(noun.names(view))) for view in views))
     all_names = dict.fromkeys([*usual_names, *(alias for view in views for alias in noun.all_names(view))])
-    if similar := nearest(name, all_names):
+    similar = nearest(name, all_names)
+    if similar:
         return f"did you mean '{similar}'?"
     return f"choose from {list_some(usual_names)}" if usual_names else "no objects of this kind exist yet"
 

@@ -60,11 +60,13 @@ def choose_hosts(
         **{name: ip for name, ip in cluster.items() if ip},
     }
     addresses = {name: request.hosts.get(name) or detected_addresses.get(name, "") for name in names}
-    if proposed := [name for name in names if addresses[name] and not request.hosts.get(name)]:
+    proposed = [name for name in names if addresses[name] and not request.hosts.get(name)]
+    if proposed:
         checks.append(
             f"Check that the proposed tunnel address is correct for these hosts: {', '.join(proposed)}."
         )
-    if unknown := [name for name in names if not addresses[name]]:
+    unknown = [name for name in names if not addresses[name]]
+    if unknown:
         subnet = example_subnet(host, taken)
         if len(unknown) > subnet.num_addresses - 2:
             raise UserError(

@@ -110,7 +110,8 @@ def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outsi
     if uplink.lan_device:
         return choose_outside(request, host, uplink.lan_device)
     for route in host.default_routes[:1]:
-        if (outside := choose_outside(request, host, route.device)) is not None:
+        outside = choose_outside(request, host, route.device)
+        if outside is not None:
             check = (
                 f"This file uses the subnet {outside.address.network} and the next hop {outside.next_hop}. "
                 f"Both values come from the configuration of the host's device {route.device}. Change both "
@@ -130,7 +131,8 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
     if request.template is Template.OVERLAY:
         return reason
     for route in host.default_routes[:1]:
-        if (interface := host.interface(route.device)) is not None:
+        interface = host.interface(route.device)
+        if interface is not None:
             return f"{reason}, and {obstacle(interface, host)}"
     return "this host has no IPv4 default route, and no free NIC has a carrier"
 

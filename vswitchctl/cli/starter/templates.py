@@ -142,7 +142,8 @@ def _networks(proposal: Proposal) -> Iterator[str]:
         yield f"  {name}:"
         for setting, comment in settings.items():
             yield f"    {setting:<38}# {comment}" if comment and position == 0 else f"    {setting}"
-    if (outside := proposal.outside) is not None:
+    outside = proposal.outside
+    if outside is not None:
         yield (
             "# This entry describes the physical LAN. The key 'gateway' is the virtual router's "
             "address on that LAN."
@@ -159,7 +160,8 @@ def _router(proposal: Proposal) -> Iterator[str]:
     yield "routers:"
     yield "  edge:"
     yield f"    networks: [{', '.join(networks)}]"
-    if (outside := proposal.outside) is None:
+    outside = proposal.outside
+    if outside is None:
         yield from _check(proposal.no_uplink_check, 4)
         if proposal.through_host:
             yield "    # The VMs reach the outside behind the address of this host."
@@ -181,7 +183,8 @@ def _forward_example(network: str, address: str) -> Iterator[str]:
 
 def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterator[str]:
     """Yield the YAML lines that declare the uplink, or nothing if the new topology has no uplink."""
-    if (uplink := proposal.uplink) is None:
+    uplink = proposal.uplink
+    if uplink is None:
         return
     yield f"  {name}:"
     yield f"    kind: {kind}"

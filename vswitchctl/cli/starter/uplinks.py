@@ -70,7 +70,8 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
 
 def obstacle(interface: HostInterface, host: HostNetwork) -> str:
     """Return the reason not to propose a device as the uplink, or an empty string if the device is fine."""
-    if reason := _reason_unusable(interface, host):
+    reason = _reason_unusable(interface, host)
+    if reason:
         return reason
     if interface.promiscuous and interface.kind != "bridge":
         return (
@@ -131,7 +132,8 @@ def _check_requested_device(name: str, template: Template, host: HostNetwork) ->
     interface = host.interface(name)
     if interface is None:
         return UplinkChoice(name, check=f"This host has no device named {name}. Check the name.")
-    if reason := _reason_unusable(interface, host):
+    reason = _reason_unusable(interface, host)
+    if reason:
         raise UserError(
             f"--interface: {name} cannot be an uplink, because {reason}",
             "specify another device. If you omit --interface, 'vswitchctl init' proposes a device",

@@ -58,7 +58,8 @@ def _check_updates(facts: HostFacts) -> Iterator[FindingView]:
                 "Open vSwitch if the host has one, run: sudo vswitchctl down && sudo vswitchctl up"
             ),
         )
-    if file := facts.switch.replaced_file:
+    file = facts.switch.replaced_file
+    if file:
         yield warning(
             found=f"the update of {file} has not taken effect in the private Open vSwitch",
             remedy=(

@@ -164,7 +164,8 @@ def _update(episode: _Episode, problem: ProblemView, now: float) -> None:
 
 
 def _log_end(episode: _Episode, now: float) -> None:
-    if (problem := episode.logged) is not None:
+    problem = episode.logged
+    if problem is not None:
         LOG.info(
             "problem ended (%s, after %s): %s",
             problem.kind, counted(round(now - episode.began_at), "second"), problem.reason,

@@ -52,7 +52,8 @@ class UplinkObserver:
             )
             return uplink_view(uplink)(health=Health.UNCHECKED, reason=reason)
         for judge in self._judges:
-            if (view := judge(uplink, states, ovs)) is not None:
+            view = judge(uplink, states, ovs)
+            if view is not None:
                 return view
         raise InternalError(f"no feature reports the health of uplink {uplink.name}")
 

@@ -52,7 +52,8 @@ class FaultEvents(Worker, Watcher):
         except RetryableError as error:  # Other code records the event for an unreachable switch.
             LOG.debug("cannot check the switches for faults: %s", error)
             return POLL_INTERVAL
-        if unprobed := [detection for detection in detections if detection.suspects - self._probed]:
+        unprobed = [detection for detection in detections if detection.suspects - self._probed]
+        if unprobed:
             for detection in unprobed:
                 self._probed |= detection.suspects
                 detection.probe()

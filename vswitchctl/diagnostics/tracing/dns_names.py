@@ -31,7 +31,8 @@ def look_up_here(loop: LoopHandle, request: LookupRequest) -> LookupView:
     services = loop.snapshot().last_pass.desired.services
     stored = loop.read_intent().get(request.topology)
     namespace = next((name for name, spec in services.items() if spec.owner == owner), None)
-    if not (name := as_dns_name(request.name)):
+    name = as_dns_name(request.name)
+    if not name:
         raise UserError(f"'{request.name}' is not a DNS name")
     if namespace is None or stored is None or request.network not in stored.topology.networks:
         raise NotFound(f"network '{request.network}' has no DNS service on host '{loop.host}'")

@@ -147,7 +147,8 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
     stored, name = _resolve_topologies(names, text)
     if port:
         return _find_sender_by_port(names, name, port)
-    if ends := list(_match_endpoints(stored, name)):
+    ends = list(_match_endpoints(stored, name))
+    if ends:
         return _find_endpoint_sender(names, *_require_single_match(text, ends))
     nodes = [
         (candidate, name)
@@ -220,10 +221,12 @@ def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]
     - 'TOPOLOGY/NAME' searches only that topology.
     - 'NETWORK/VM' resolves to the VM's topology and its interface in that network.
     """
-    if vms := vm_endpoints(names.intent, text):
+    vms = vm_endpoints(names.intent, text)
+    if vms:
         stored, end = _require_single_match(text, vms)
         return [stored], end
-    if (error := unknown_vm(names.intent, text)) is not None:
+    error = unknown_vm(names.intent, text)
+    if error is not None:
         raise error
     topology, slash, name = text.rpartition("/")
     return ([names.topology(topology)] if slash else list(names.intent.values())), name

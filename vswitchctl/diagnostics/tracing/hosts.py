@@ -163,7 +163,8 @@ class Hosts:
         Return the bridges and ports of all hosts loaded so far. Raise UserError or Unreachable if the host
         cannot be queried.
         """
-        if daemon_host := self._daemon_host(stored, node):
+        daemon_host = self._daemon_host(stored, node)
+        if daemon_host:
             self.faults.require_running(daemon_host)
         node_host = placement(stored.topology).get(node)
         if (
@@ -229,7 +230,8 @@ def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -
 
 def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     """Return the nodes that match a name such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN'."""
-    if vms := vm_endpoints(intent, text):
+    vms = vm_endpoints(intent, text)
+    if vms:
         return [(stored, split_end(end)[0]) for stored, end in vms]
     topology, _, name = text.rpartition("/")
     node = split_end(name)[0]

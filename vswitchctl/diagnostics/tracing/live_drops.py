@@ -208,7 +208,8 @@ class LiveService:
             # Ignore drops in the `nat_fragments` table, which only discards duplicate IP fragments.
             return None
         fields = headers_of_drop(growth, traced)
-        if tag := vlan_of(traced.flow):
+        tag = vlan_of(traced.flow)
+        if tag:
             fields["dl_vlan"] = tag
         if not selection.fits(fields, sender):
             return None

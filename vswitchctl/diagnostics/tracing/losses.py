@@ -93,7 +93,8 @@ class Losses:
             translation.step: translation for translation in walk.translations if translation.is_new
         }
         for step in walk.way_to(last):
-            if (crossing := walk.crossings.get(step)) is not None:
+            crossing = walk.crossings.get(step)
+            if crossing is not None:
                 exit_, bridge, port = crossing
                 network = self._network(exit_)
                 losses = chain(

@@ -190,7 +190,8 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     )
     gateway = network in router_of(topology) and address in topology.networks[network].gateway
     if to is None and local and not gateway:
-        if holders := possible_holders(topology, network, address):
+        holders = possible_holders(topology, network, address)
+        if holders:
             raise UserError(
                 f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
                 (

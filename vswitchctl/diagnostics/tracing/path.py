@@ -340,7 +340,8 @@ class Walker:
             return False
         mac = fields.get("dl_dst", "")
         has_receiver = False
-        if translators := lans.translators(uplink, output.vid, fields):
+        translators = lans.translators(uplink, output.vid, fields)
+        if translators:
             self._untranslated = uplink, exit_, fields
         for bridge, peer_uplink in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
             self._names = self._cross(bridge)
@@ -405,7 +406,8 @@ class Walker:
 
         An existing connection keeps its translation. For a new connection, the flow's `nat` action decides.
         """
-        if (reply := reply_translation(self._translations, fields, zone)) is not None:
+        reply = reply_translation(self._translations, fields, zone)
+        if reply is not None:
             return reply
         entries = () if self._translations else self._dump_conntrack(fork, zone)
         existing_translations = (entry_translation(line, fields, zone) for line in entries)

@@ -105,7 +105,8 @@ class TraceService:
         )
         _check_source_mtu(source, request.size)
         request = with_forwarded_destination(request, headers, source, self._loop.host)
-        if not (address := resolve_destination(self._loop, hosts, source, request.to, request.version)):
+        address = resolve_destination(self._loop, hosts, source, request.to, request.version)
+        if not address:
             return self._trace_from(hosts, source, request, headers)
         view = self._trace_from(hosts, source, request.model_copy(update={"to": address}), headers)
         name = (request.to or "").removesuffix(".")
@@ -330,7 +331,8 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     """
     if any(service.endpoint(source.network) in walk.reached for service in _services()):
         return Destination(frozenset(), anything=True), address
-    if end := _outer_endpoint(walk, source, address):
+    end = _outer_endpoint(walk, source, address)
+    if end:
         return Destination(frozenset({end})), end
     routed = any(step.table == ROUTE.id for step in walk.steps)
     next_hops = walk.reached.keys() & source.topology.endpoints().keys() - {source.end}
@@ -420,7 +422,8 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
             return None
         hosts.meet(text)
         return find_sender(hosts.names, text)
-    if (inner := find_traced_target(hosts, source, address, request, headers)) is not None:
+    inner = find_traced_target(hosts, source, address, request, headers)
+    if inner is not None:
         hosts.meet(inner)
         return find_sender(hosts.names, inner)
     version = ip_address(address).version

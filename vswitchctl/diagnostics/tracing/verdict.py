@@ -151,7 +151,8 @@ class Judge(FlowOrigins):
         for translation in walk.translations:
             cause = self.owner(walk.steps[translation.step])
             sentence += f", {translation.text}" + (self.line(*cause) if cause else "")
-        if denials := list(describe_audited_denials(self, walk, step)):
+        denials = list(describe_audited_denials(self, walk, step))
+        if denials:
             return Decision("delivered", with_unresolved("; ".join([sentence, *denials]), walk), None)
         number = find_allowing_step(self, walk, step)
         if number is not None and (cause := self.owner(walk.steps[number])):

@@ -225,7 +225,8 @@ class ExpectedMatrix:
         If the traffic is allowed, the result names the last ACL rule that allowed the packet.
         """
         sent, received = attempt.ports or (traffic, traffic)
-        if failure := attempt.failure or _check_rogue_dhcp(a, b, received):
+        failure = attempt.failure or _check_rogue_dhcp(a, b, received)
+        if failure:
             return failure
         rulings = self._rulings
         source_bits = attempt.source_bits
@@ -281,7 +282,8 @@ def select_endpoints(implied: ExpectedMatrix, text: str | None) -> list[str]:
     if text is None:
         return list(ends)
     if parse_reference(text) is not None:
-        if vm_endpoints := [end for end in named_ends(implied.topology, text) if end in ends]:
+        vm_endpoints = [end for end in named_ends(implied.topology, text) if end in ends]
+        if vm_endpoints:
             return vm_endpoints
         raise NotFound(
             f"'{text}' matches no VM in topology '{implied.topology.name}'",

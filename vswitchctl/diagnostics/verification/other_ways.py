@@ -219,7 +219,8 @@ class OtherWays:
         for router in self._topology.routers.values() if self._nat_traffic else ():
             network = router.outside or ""
             for text in router.floating:
-                if found := floating_target(self._topology, router, text):
+                found = floating_target(self._topology, router, text)
+                if found:
                     entrances[found.end].append(_Entrance(network, pool_range(text).first))
             for forward in router.forwards:
                 address = forward_address(router, forward)

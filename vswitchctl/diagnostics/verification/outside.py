@@ -86,7 +86,8 @@ def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
     exits = {found.router: found for found in find_exits(topology)}
     for name, router in topology.routers.items():
         for version in (4, 6):
-            if routes := routes_to_outside(topology, router, version):
+            routes = routes_to_outside(topology, router, version)
+            if routes:
                 is_reachable = version == 4 and name not in exits
                 peer = routes[0].via if is_reachable else _address_behind(routes)
                 paths = _RouterNatPaths(topology, rulings, name, peer).all()
@@ -156,7 +157,8 @@ class _RouterNatPaths:
         list_endpoints = _translated_endpoints if self._version == 4 else _routed_endpoints
         for end, addresses, rule in list_endpoints(self._topology, router):
             for inward in (False,) if rule == SOURCE_RULE else (False, True):
-                if allowed := next(self._allowed_packets(end, self._traffic, inward=inward), None):
+                allowed = next(self._allowed_packets(end, self._traffic, inward=inward), None)
+                if allowed:
                     yield NatPath(inward, end, addresses, self._name, *allowed, "", rule)
         for number, forward in enumerate(router.forwards if self._version == 4 else (), 1):
             address = forward_address(router, forward)
@@ -174,7 +176,8 @@ class _RouterNatPaths:
             port = forward_target.port or forward.ports[0]
             inner = Traffic(forward.protocol, 4, protocol, port, ((port, port),))
             packets = self._allowed_packets(forward_target.end, (inner,), inward=True)
-            if allowed := next(packets, None):
+            allowed = next(packets, None)
+            if allowed:
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
                 service = f"{forward.protocol} {forward.port}"
                 rule = FORWARD_RULE + number

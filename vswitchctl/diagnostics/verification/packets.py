@@ -87,7 +87,8 @@ def _build_packet(
     if traffic.protocol in (ICMP, ICMPV6):
         name = "icmpv6_type" if suffix else "icmp_type"
         return SentPacket({f"icmp{suffix}": "", **fields, name: str(ECHO[traffic.version])})
-    if word := PROTOCOL_KEYWORDS.get(traffic.protocol):
+    word = PROTOCOL_KEYWORDS.get(traffic.protocol)
+    if word:
         ports = {f"{word}_src": str(SOURCE_PORT), f"{word}_dst": str(traffic.port)}
         return SentPacket({f"{word}{suffix}": "", **fields, **ports})
     return SentPacket(

@@ -287,7 +287,8 @@ class _Exchange:
             data = b""
         self._selector.unregister(sock)
         sock.close()
-        if (parsed := self._parse(data)) is not None:
+        parsed = self._parse(data)
+        if parsed is not None:
             self._note(number, parsed[1])
 
     def _accept(self, listener: socket.socket, end: str, _version: int) -> None:
@@ -305,13 +306,15 @@ class _Exchange:
 
     def _reply_to_udp(self, sock: socket.socket, end: str, _version: int) -> None:
         for data, peer in receive_pending(sock):
-            if (parsed := self._parse(data)) is not None:
+            parsed = self._parse(data)
+            if parsed is not None:
                 with ignore_transient_errors():
                     sock.sendto(_HEADER.pack(_MAGIC, self._nonce, parsed[0]) + end.encode(), peer)
 
     def _read_udp_replies(self, sock: socket.socket, _end: str, _version: int) -> None:
         for data, _ in receive_pending(sock):
-            if (parsed := self._parse(data)) is not None:
+            parsed = self._parse(data)
+            if parsed is not None:
                 self._note(*parsed)
 
     def _read_icmp(self, sock: socket.socket, end: str, version: int) -> None:

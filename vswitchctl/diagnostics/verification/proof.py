@@ -271,7 +271,8 @@ class _Proof:
         Raise UserError if the path is unpredictable because several hosts could act as the gateway.
         """
         topology = self._stored.topology
-        if fault := find_failed_check(way, topology, self._hosts.faults.of_topology(topology.name)):
+        fault = find_failed_check(way, topology, self._hosts.faults.of_topology(topology.name))
+        if fault:
             self.blocked.add(fault, *_pair_of(way))
             return True
         outer = topology.routers[way.router].outside or ""
@@ -587,7 +588,8 @@ def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None
     """
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
-    if moved := walk.reached.keys() & set(holders):
+    moved = walk.reached.keys() & set(holders)
+    if moved:
         raise UserError(
             f"address {address} of endpoint {to.end} is a virtual IP, and a different endpoint "
             f"({min(moved)}) currently holds it"

@@ -95,9 +95,11 @@ def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes)
     neighbour discovery (src/dhcp6.c, get_client_mac).
     """
     options = _without(request.options, (CLIENT_ID, SERVER_ID, RAPID_COMMIT, IA_NA, IA_TA))
-    if client_id := dict(request.options).get(CLIENT_ID):
+    client_id = dict(request.options).get(CLIENT_ID)
+    if client_id:
         options += _option(CLIENT_ID, client_id)
-    if association := _served_association(request):
+    association = _served_association(request)
+    if association:
         options += _option(IA_NA, association.iaid + bytes(8))
     kind = INFORMATION_REQUEST if request.kind == INFORMATION_REQUEST else SOLICIT
     return (

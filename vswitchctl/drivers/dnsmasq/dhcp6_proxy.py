@@ -103,7 +103,8 @@ class Dhcp6Proxy:
             token, offer = messages.parse_relay_reply(relay.recv(MAX_REPLY_BYTES))
             if token in self._pending:
                 client, request, reserved = self._pending.pop(token)
-                if reply := messages.build_reply(request, offer, reserved):
+                reply = messages.build_reply(request, offer, reserved)
+                if reply:
                     source = IPv6Address(relay.getsockname()[0]).packed
                     self._clients.send(client.mac, frames.IPV6, _reply_packet(source, client.address, reply))
         except (OSError, struct.error) as error:

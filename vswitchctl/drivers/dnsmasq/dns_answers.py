@@ -36,5 +36,6 @@ def read_answers(name: str, reply: bytes) -> Iterator[tuple[str, int]]:
         if is_host_name(text.removesuffix(".")):
             yield text, aliases.ttl
     for record_type in (A, AAAA):
-        if records := message.get_rrset(message.answer, owner, IN, record_type):
+        records = message.get_rrset(message.answer, owner, IN, record_type)
+        if records:
             yield from ((record.address, records.ttl) for record in records)

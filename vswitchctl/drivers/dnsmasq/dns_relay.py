@@ -103,7 +103,8 @@ class Relay(asyncio.DatagramProtocol):
         """Handle a UDP query from dnsmasq: refuse it, or forward it in a background task."""
         if not is_request(data) or self._transport is None:
             return
-        if refusal := self._refusal(data):
+        refusal = self._refusal(data)
+        if refusal:
             self._transport.sendto(refusal, addr)
         elif len(self._queries) < MAX_PENDING_QUERIES:
             query = asyncio.ensure_future(self._ask(data, addr))

@@ -193,7 +193,8 @@ class Instance:
 
     def read_relay_input(self) -> RelayInput | None:
         """Return the rules of the DNS relay, or None if it only forwards."""
-        if not (text := self._read(NAME_RULES)):
+        text = self._read(NAME_RULES)
+        if not text:
             return None
         network, bridge, sockets, values = json.loads(text)
         rules = NameRules._make(tuple(value) if isinstance(value, list) else value for value in values)
@@ -407,7 +408,8 @@ def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
 
 def signal_keeper(directory: Path) -> None:
     """Make the keeper read its files again, if it runs."""
-    if (pid := read_pid(directory / KEEPER_PIDFILE, KEEPER)) is not None:
+    pid = read_pid(directory / KEEPER_PIDFILE, KEEPER)
+    if pid is not None:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGHUP)
 

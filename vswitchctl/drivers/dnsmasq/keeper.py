@@ -183,9 +183,11 @@ class Keeper:
 
     async def _close_relay_and_guard(self, namespace: str) -> None:
         """Close the DNS relay of a network namespace, and stop monitoring its packet filter."""
-        if relay := self._relays.pop(namespace, None):
+        relay = self._relays.pop(namespace, None)
+        if relay:
             relay.close()
-        if guard := self._guards.pop(namespace, None):
+        guard = self._guards.pop(namespace, None)
+        if guard:
             await guard.close()
 
 

@@ -119,7 +119,8 @@ class NameLearner:
     def _add(self, lookups: Iterable[Lookup]) -> None:
         added = []
         for lookup in lookups:
-            if changed := self._lookups.add(lookup):
+            changed = self._lookups.add(lookup)
+            if changed:
                 added.append(lookup)
                 self._changed.update(key for key in changed if self._needs_flow(key))
         if added:

@@ -43,7 +43,8 @@ class NameLearners:
         self._versions = {instance.namespace: _file_version(instance) for instance in instances}
         networks = defaultdict[str, dict[Instance, RelayInput]](dict)
         for instance in instances:
-            if (found := instance.read_relay_input()) is not None:
+            found = instance.read_relay_input()
+            if found is not None:
                 networks[found.network][instance] = found
                 self._sockets = Path(found.sockets)
         self._by_network = {name: one for name, one in self._by_network.items() if not one.is_finished}

@@ -88,7 +88,8 @@ def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
         is_private = disk.find("readonly") is None and disk.find("shareable") is None
         if source is None or not is_private or disk.get("type") == "network":
             continue
-        if pool := source.get("pool"):
+        pool = source.get("pool")
+        if pool:
             if not Pools(connection).shares(pool, volume := source.attrib["volume"]):
                 yield (
                     target,

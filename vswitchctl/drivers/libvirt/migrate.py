@@ -97,7 +97,8 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
 
 def _check_ports(uri: str, request: MigrationRequest, *, running: bool) -> str:
     """Raise UserError if a port of the destination host is blocked. Return a warning or ''."""
-    if problem := find_libvirt_problem(uri):
+    problem = find_libvirt_problem(uri)
+    if problem:
         raise problem
     return check_memory_ports(request.transfer) if running and not request.tunnelled else ""
 

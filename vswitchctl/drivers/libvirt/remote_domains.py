@@ -30,7 +30,8 @@ def find_departed_domains(address: str, domains: Collection[str]) -> set[str]:
     uri = f"qemu+{scheme}://{address}/system"
     port = next(port for port, name in PORTS if name == scheme)
     # libvirt has no timeout of its own for a port that drops packets.
-    if problem := probe_port((address.strip("[]"), port), CONNECT_TIMEOUT):
+    problem = probe_port((address.strip("[]"), port), CONNECT_TIMEOUT)
+    if problem:
         raise Unreachable(f"cannot ask libvirt at {uri}: {problem}")
     try:
         with closing(libvirt.openReadOnly(uri)) as connection:

@@ -120,7 +120,8 @@ def _commit(*requests: bytes) -> None:
         encode_request(nfgen_msg, kind, {"res_id": NFNL_SUBSYS_NFTABLES}, {}, flags=0)
         for kind in (NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END)
     )
-    if error := nftables.send(b"".join((begin, *requests, end))):
+    error = nftables.send(b"".join((begin, *requests, end)))
+    if error:
         raise OSError(
             error.errno,
             "cannot create the nftables table that keeps the TAP devices of VMs out of Linux bridges",

@@ -170,9 +170,11 @@ def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
     if address["family"] == socket.AF_INET6:
         # Duplicate address detection is unnecessary, because the host already uses the address on this link.
         values["IFA_FLAGS"] |= IFA_F_NODAD
-    if label := values.pop("IFA_LABEL", ""):
+    label = values.pop("IFA_LABEL", "")
+    if label:
         values["IFA_LABEL"] = (target.name + label.removeprefix(source.name))[:IFNAME_MAX]
-    if lifetimes := values.get("IFA_CACHEINFO"):
+    lifetimes = values.get("IFA_CACHEINFO")
+    if lifetimes:
         values["IFA_CACHEINFO"] = {name: lifetimes[name] for name in ("ifa_preferred", "ifa_valid")}
     fields = {name: address[name] for name in ("family", "prefixlen", "scope")} | {"index": target.index}
     flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE

@@ -252,7 +252,8 @@ def _assemble(
     taps = {link.name: _bridge_of(root, link) for link in root.links.values() if link.kind == TAP}
     for name, bridge in taps.items():
         link = root.links[name]
-        if (spec := _tap_spec(link.alias, bridge, link.group, link.up)) is not None:
+        spec = _tap_spec(link.alias, bridge, link.group, link.up)
+        if spec is not None:
             state.taps[name] = spec
     state.host_ports.update(_host_ports(root))
     for namespace, namespace_contents in contents.items():

@@ -226,7 +226,8 @@ class PacketIns:
                 continue
             if packet.opcode == Opcode.OUTER_NEIGHBOUR and not arp_limit.admit(packet, time.monotonic()):
                 continue
-            if listeners := [listener for kind, listener in tuple(self.listeners) if kind == packet.opcode]:
+            listeners = [listener for kind, listener in tuple(self.listeners) if kind == packet.opcode]
+            if listeners:
                 for listener in listeners:
                     _notify(listener, packet)
                 continue

@@ -148,7 +148,8 @@ class ReconfigureCommand(Command):
     """Increments `next_cfg` in a transaction without other changes, in which `Row.increment` does nothing."""
 
     def run_idl(self, txn: Any) -> None:
-        if (root := root_row(self.api.tables)) is not None:
+        root = root_row(self.api.tables)
+        if root is not None:
             root.verify("next_cfg")
             root.next_cfg += 1
 

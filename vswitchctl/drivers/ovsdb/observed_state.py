@@ -107,7 +107,8 @@ def _parse_bridge(row: Any) -> BridgeRow:
 
 
 def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[str]:
-    if vlan := format_vlan_settings(row):
+    vlan = format_vlan_settings(row)
+    if vlan:
         yield vlan
     if spec.bond is None and [interface.name for interface in interfaces] != [row.name]:
         yield f"interfaces={','.join(sorted(interface.name for interface in interfaces))}"
@@ -153,7 +154,8 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
             heartbeat=optional_value(first.cfm_mpid),
             bond=parse_bond(row, interfaces),
         )
-        if drift := ", ".join(_port_drift(row, interfaces, spec)):
+        drift = ", ".join(_port_drift(row, interfaces, spec))
+        if drift:
             spec = replace(spec, drift=drift)
     names = tuple(interface.name for interface in interfaces)
     qos = optional_value(row.qos)

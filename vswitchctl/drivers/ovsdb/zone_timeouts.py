@@ -233,5 +233,6 @@ class _Datapath:
             }
             yield from new_zones.values()
             yield api.db_add("Datapath", datapath, "ct_zones", new_zones)
-        if unwanted_zones := self.own_zones - zones:
+        unwanted_zones = self.own_zones - zones
+        if unwanted_zones:
             yield api.db_remove("Datapath", datapath, "ct_zones", *unwanted_zones)

@@ -61,7 +61,8 @@ def suggest_log_repair(member: Path) -> str:
     except UserError:
         local = ""
         addresses = ()
-    if others := [address for address in addresses if address != local]:
+    others = [address for address in addresses if address != local]
+    if others:
         return f"copy the database again from the other members: {_REJOIN} {local} {' '.join(others)}"
     if addresses:
         return f"no other member has a copy, so {_suggest_restore(member)}"

@@ -198,7 +198,8 @@ class _Server:
     def _context(self) -> ssl.SSLContext:
         """Return the TLS context of the current files, or the last valid one while they are replaced."""
         try:
-            if (contents := self._read_files()) != self._loaded[0]:
+            contents = self._read_files()
+            if contents != self._loaded[0]:
                 self._loaded = contents, self._load_context()
         except OSError as error:
             LOG.warning("cannot load the new certificate, so the previous one stays in use: %s", error)
@@ -274,7 +275,8 @@ def main(listener: str, relay_socket: str, relay_pid: str, pki: str, pidfile: st
     logs.set_up("INFO", "text")
     server = _Server(relay_socket, Path(pki))
     relay = pidfd_open(int(relay_pid))
-    if pid := os.fork():
+    pid = os.fork()
+    if pid:
         Path(pidfile).write_text(f"{pid}\n")
         return
     listening = socket.socket(fileno=int(listener))

@@ -133,7 +133,8 @@ def _group_addresses(rows: Iterable[Row]) -> defaultdict[tuple[str, str], set[st
 
 def _addresses_of(row: Row) -> Iterator[tuple[str, str]]:
     """Yield (network, address) for a NIC or a lock, whose rows `intent/joined_nic_notes.py` describes."""
-    if network := str(row.get("network", "")):
+    network = str(row.get("network", ""))
+    if network:
         yield from ((network, address) for address in str(row.get("ip", "")).split())
         return
     subject = str(row.get("domain", "")).removeprefix(f"{row.get('topology', '')} ")

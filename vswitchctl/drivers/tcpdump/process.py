@@ -142,7 +142,8 @@ class Tcpdump:
             selector.register(stderr, selectors.EVENT_READ)
             while selector.get_map():
                 for key, _ in selector.select():
-                    if not (chunk := os.read(key.fd, PIPE_BYTES)):
+                    chunk = os.read(key.fd, PIPE_BYTES)
+                    if not chunk:
                         selector.unregister(key.fileobj)
                     elif key.fileobj is stdout:
                         self._deliver(splitter.split(chunk))

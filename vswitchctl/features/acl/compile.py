@@ -42,7 +42,8 @@ def _interface_acls(
     acls = {}
     without_zone = set()
     for end, endpoint in endpoints.items():
-        if names := endpoint.interface.acls:
+        names = endpoint.interface.acls
+        if names:
             if end in zones:
                 acls[end] = PortAcl(endpoint.owner, zones[end], numbers[names], coverage[numbers[names]])
             else:

@@ -145,7 +145,8 @@ class AclLog:
             "packet": frame_words(packet.data), "description": logged.rule.description,
             "source": logged.source or "", "left_out": left_out,
         }  # fmt: skip
-        if (interface := logged.topology.interface(holder.interface)) is not None and interface.audit:
+        interface = logged.topology.interface(holder.interface)
+        if interface is not None and interface.audit:
             fields["audit"] = True
         self._last = number
         entity = Section.ACLS.id(logged.acl)

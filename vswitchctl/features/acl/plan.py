@@ -35,7 +35,8 @@ def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterato
             f"{list_some(sorted(removed_hosts))}, which the file no longer lists. Save the output of "
             "'vswitchctl acl suggest' before you apply the file"
         )
-    if ended := audited_before - audited:
+    ended = audited_before - audited
+    if ended:
         yield (
             f"audit mode ends for {list_some(sorted(ended))}. The record is deleted, and open connections "
             "that the ACLs deny are blocked"

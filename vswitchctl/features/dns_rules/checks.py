@@ -37,7 +37,8 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
             f"{remedy}, or name the peers by their addresses",
         )
         return
-    if (count := sum(len(names[acl]) for acl in used)) > MAX_NAMES:
+    count = sum(len(names[acl]) for acl in used)
+    if count > MAX_NAMES:
         yield Issue(
             path,
             f"the rules of these ACLs list {count} DNS names, but the limit is {MAX_NAMES}",
@@ -45,7 +46,8 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
         )
     domain = domain_of(network_name, network)
     for acl in used:
-        if own := next((name for name in names[acl] if f".{name}".endswith(f".{domain}")), None):
+        own = next((name for name in names[acl] if f".{name}".endswith(f".{domain}")), None)
+        if own:
             yield Issue(
                 path,
                 f"ACL '{acl}' allows the name {own}, but the names in {domain} belong to the endpoints of "
@@ -59,7 +61,8 @@ def check_name_numbers(subject: Subject) -> Iterator[Issue]:
     by_number: dict[int, str] = {}
     for acl, names in names_by_acl(subject.topology).items():
         for name in names:
-            if (other := by_number.setdefault(name_number(name), name)) != name:
+            other = by_number.setdefault(name_number(name), name)
+            if other != name:
                 yield Issue(
                     ("acls", acl),
                     f"the switch would confuse the names {other} and {name}, because their hashes are equal",

@@ -24,7 +24,8 @@ def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
         versions = [
             version for version in _ip_versions(snapshot, bridge, spec.owner) if filters_bridges(version)
         ]
-        if dropped := _probe(devices, bridge, versions) if versions else set():
+        dropped = _probe(devices, bridge, versions) if versions else set()
+        if dropped:
             fault = _describe_fault(snapshot.host, bridge, spec.owner, sorted(dropped))
             blocks = _list_blockages(snapshot.last_pass.desired, bridge, sorted(dropped))
             yield fault.model_copy(update={"blocks": blocks})

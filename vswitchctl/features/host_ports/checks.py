@@ -72,7 +72,8 @@ def check_devices(subject: Subject) -> Iterator[Issue]:
             device = node.device if isinstance(node, LinuxBridge) else None
             users[hosts.get(name, ""), device or name] = f"node '{name}'"
     for name, device, _, path in interfaces:
-        if (user := users.setdefault((hosts.get(name, ""), device), f"node '{name}'")) != f"node '{name}'":
+        user = users.setdefault((hosts.get(name, ""), device), f"node '{name}'")
+        if user != f"node '{name}'":
             yield Issue(path, f"{user} already uses the device '{device}'", "choose another name")
 
 

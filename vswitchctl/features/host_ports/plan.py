@@ -11,7 +11,8 @@ from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
 def refuse_used_subnets(check: HostCheck) -> None:
     for name, node in check.topology.nodes.items():
         for device in node.interfaces if type(node) is HostPort else ():
-            if conflict := find_subnet_conflict(check.topology, f"{name}:{device}", check.facts.devices):
+            conflict = find_subnet_conflict(check.topology, f"{name}:{device}", check.facts.devices)
+            if conflict:
                 raise Conflict(f"interfaces/{name}:{device}: {conflict}", SUBNET_REMEDY)
 
 

@@ -73,7 +73,8 @@ class HostPortNames(HostSetting[str, LinkDns]):
             try:
                 resolved.set_link_dns(index, dns)
                 self._configured.add(index)
-                if (found := resolved.read_link_dns(index)) != dns:
+                found = resolved.read_link_dns(index)
+                if found != dns:
                     servers = ", ".join(found.servers) or "none"
                     reason = (
                         f"systemd-resolved has not kept the DNS settings of {device} (servers: {servers})"

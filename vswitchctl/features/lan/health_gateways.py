@@ -50,7 +50,8 @@ class GatewayObserver:
         heartbeats = _received_heartbeats(last_pass)
         active_gateways = {gateway.owner for gateway in last_pass.desired.answered}
         for topology, gateway in gateways:
-            if disconnected := [name for name in gateway.bridges if not self._has_session(name)]:
+            disconnected = [name for name in gateway.bridges if not self._has_session(name)]
+            if disconnected:
                 yield _disconnected_bridge_view(topology, gateway, snapshot.host, disconnected[0])
             else:
                 is_active = Owner(topology.name, Section.NETWORKS.id(gateway.network)) in active_gateways

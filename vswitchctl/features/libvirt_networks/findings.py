@@ -25,7 +25,8 @@ def libvirt_network_findings(intent: Intent, host: str, domains: ObservedDomains
         for entity, refusal in stored.refused_nics.items()
     }
     for owner, declared in wanted.items():
-        if obstacle := find_obstacle(declared, uris, domains):
+        obstacle = find_obstacle(declared, uris, domains)
+        if obstacle:
             problems[owner] = obstacle.message, obstacle.remedy
     for owner, (problem, known_remedy) in sorted(problems.items()):
         remedy = known_remedy or f"to see the details, run: vswitchctl show topology {owner.topology}"

@@ -28,7 +28,8 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
         was_tried = attempt.covers(network.uuid, Wanted(network, owner))
         problem = attempt.problems.get(network.uuid) if was_tried else None
         is_outdated = any(needs_definition(network, uri, domains) for uri in reachable_uris)
-        if obstacle := find_obstacle(network, plan.libvirt_uris, domains):
+        obstacle = find_obstacle(network, plan.libvirt_uris, domains)
+        if obstacle:
             warnings.append(f"{owner.entity}: {obstacle}")
         elif is_outdated and problem is not None and problem.status != "waiting":
             warnings.append(f"{owner.entity}: {problem.reason}")

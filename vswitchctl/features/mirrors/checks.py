@@ -120,7 +120,8 @@ def _check_delivery(
             )
             yield Issue(path, message, ADD_TUNNEL)
             return
-        if problem := find_mtu_problem(topology, mtus, source, bridge, sensor):
+        problem = find_mtu_problem(topology, mtus, source, bridge, sensor)
+        if problem:
             yield Issue(path, *problem)
             return
 

@@ -143,7 +143,8 @@ def _flood_to_sensors(networks: SwitchNetworks, mirrors: Mapping[str, Sequence[S
         for mirror in bridge_mirrors:
             sensor = mirror.target.pseudo_port
             for name, _, is_elected in mirror.floods:
-                if (network := networks.get((bridge, name))) is not None:
+                network = networks.get((bridge, name))
+                if network is not None:
                     split = tuple(
                         (mesh, (sensor, *ports) if is_elected or mesh == SERVICE else ports)
                         for mesh, ports in network.split

@@ -36,11 +36,13 @@ def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
     local = {node for node, place in daemons(topology).items() if is_here(place, host, stored.home)}
     by_sensor: dict[str, dict[str, list[MirrorSource]]] = {source.mirror.to: {} for source in sources}
     for source in sources:
-        if (bridge := links.attached[source.network].get(source.name, "")) in local:
+        bridge = links.attached[source.network].get(source.name, "")
+        if bridge in local:
             by_sensor[source.mirror.to].setdefault(bridge, []).append(source)
     parts: list[HealthView | Sensor] = []
     for end, by_bridge in by_sensor.items():
-        if sensor := locate_sensor(topology, links, end):
+        sensor = locate_sensor(topology, links, end)
+        if sensor:
             parts += [judge_path(stored, sensor, *entry) for entry in by_bridge.items()]
             parts += [sensor] if sensor.bridge in local else []
     return parts
@@ -60,7 +62,8 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
     if not sensor.is_reachable_from(bridge):
         reason = f"{lost}, because no link or tunnel leads from bridge {bridge} to bridge {sensor.bridge}"
         return fault(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
-    if tunnel := sensor.find_failed_tunnel(bridge, stored.failed):
+    tunnel = sensor.find_failed_tunnel(bridge, stored.failed)
+    if tunnel:
         return fault(
             health=Health.DOWN,
             reason=f"{lost}, because the tunnel from bridge {tunnel[0]} to bridge {tunnel[1]} is down",
@@ -69,7 +72,8 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
         )
     mtus = network_mtus(topology)
     for source in sources:
-        if problem := find_mtu_problem(topology, mtus, source, bridge, sensor):
+        problem = find_mtu_problem(topology, mtus, source, bridge, sensor)
+        if problem:
             return fault(health=Health.DEGRADED, reason=problem[0], remedy=_as_sentence(problem[1]))
     return view(health=Health.OK)
 

@@ -29,9 +29,11 @@ def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iter
         if _can_migrate(topology, source.name) or _can_migrate(topology, source.mirror.to)
     }
     for end in sorted(movable):
-        if sensor := locate_sensor(topology, wires(topology), end):
+        sensor = locate_sensor(topology, wires(topology), end)
+        if sensor:
             connected = set(map(placement(topology).get, (sensor.bridge, *sensor.next_hops)))
-            if hosts := [host for host in topology.hosts if host not in connected]:
+            hosts = [host for host in topology.hosts if host not in connected]
+            if hosts:
                 yield (
                     f"a mirror to '{end}' stops if its source or its sensor migrates to one of these hosts: "
                     f"{', '.join(hosts)}; {ADD_TUNNEL}"

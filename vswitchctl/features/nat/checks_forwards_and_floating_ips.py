@@ -35,7 +35,8 @@ def check_targets(subject: Subject) -> Iterator[Issue]:
         for address, text in router.floating.items():
             path: Path = ("routers", name, "floating", address)
             yield from _check_target(subject, router, text, path)
-            if reference := parse_reference(text):
+            reference = parse_reference(text)
+            if reference:
                 yield from check_no_port_number(reference, path)
             for end in inner_ends(subject.topology, router, text)[:1]:
                 if end in holders:
@@ -117,7 +118,8 @@ def _check_target(subject: Subject, router: Router, text: str, path: Path) -> It
                 f"choose a target in one of the router's networks: {list_some(router.networks)}",
             )
             return
-        if (end := _endpoint_with_address(subject, router, text)) is not None:
+        end = _endpoint_with_address(subject, router, text)
+        if end is not None:
             yield Issue(
                 path,
                 f"the target must be an endpoint name, but {text} is an IP address",

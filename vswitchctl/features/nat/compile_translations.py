@@ -356,7 +356,8 @@ def bridge_translations(
     for network, hops in outer.items():
         for hop in hops:
             switch = plan.paths[network].attached[hop.end]
-            if (ofport := numbers.get((switch, hop.end))) is not None:
+            ofport = numbers.get((switch, hop.end))
+            if ofport is not None:
                 by_bridge[switch].setdefault(hop.router, []).append(
                     NatHop(hop.mac, hop.onward, ofport, hop.asked)
                 )

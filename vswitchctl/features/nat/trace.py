@@ -54,7 +54,8 @@ def _nat_stage(context: Context, translation: Translation) -> Stage:
         reason = f"because the packet matches a floating IP that is configured on {router}"
     text = f"{translation.text}, {reason}{context.line(cause)}"
     faults = context.hosts.faults.of(context.host(context.walk.steps[translation.step].bridge))
-    if failed := faults.failed_targets(*cause) if cause and translation.side == "dst" else ():
+    failed = faults.failed_targets(*cause) if cause and translation.side == "dst" else ()
+    if failed:
         text += f"; the health check fails for {', '.join(block.blockage.target for block in failed)}"
     stage = context.stage_at("nat", translation.step, text, cause)
     before, after = translation.addresses

@@ -29,7 +29,8 @@ def _measure_allowed_pairs(topology: Topology) -> Usage:
             )
     for name, spec in topology.networks.items():
         for group_name, group in spec.portgroups.items():  # Assume one NIC per port group.
-            if macs := {pair.mac for pair in group.allowed if pair.mac is not None}:
+            macs = {pair.mac for pair in group.allowed if pair.mac is not None}
+            if macs:
                 pairs["networks", name, "portgroups", group_name, "allowed"] = len(macs) * len(spec.subnets)
     return Usage(pairs.total(), pairs.most_common(1)[0][0]) if pairs else Usage()
 

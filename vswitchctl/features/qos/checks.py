@@ -124,7 +124,8 @@ def check_queue_datapaths(subject: Subject) -> Iterator[Issue]:
     users = {placed.end: placed for placed in subject.interfaces_and_groups} if without_queues else {}
     for name, bridge in without_queues.items():
         message = f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES_REASON}"
-        if (placed := users.get(name)) is None:
+        placed = users.get(name)
+        if placed is None:
             yield Issue(("nodes", name, "rate"), message, NO_QUEUES_REMEDY)
         else:
             yield Issue((*placed.path, "qos"), message, NO_QUEUES_REMEDY, placed.severity)

@@ -409,7 +409,8 @@ def _check_joining_paths(
         return
     part = subject.partitions.part_of(network)
     reached = set(map(part, switches))
-    if cut_off := [bridge for bridge in joining if part(bridge) not in reached]:
+    cut_off = [bridge for bridge in joining if part(bridge) not in reached]
+    if cut_off:
         message = (
             f"VMs can join the router's networks on bridges that have no path to routed network '{network}': "
             f"{list_some(cut_off)}"

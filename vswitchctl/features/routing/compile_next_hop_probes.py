@@ -83,7 +83,8 @@ class NextHopProbes:
                 ]
             elif not (probes := list(self._at_virtual_ip(unplaced))):
                 endpoints = self._endpoints(network) if endpoints is None else endpoints
-                if (end := endpoints.get(via)) is not None:
+                end = endpoints.get(via)
+                if end is not None:
                     probes = list(self._at_end(unplaced, end, mac_number(topology.endpoint_mac(end))))
             for probe in probes:
                 self._probes[probe.bridge].append(replace(probe, sources=tuple(self._sources(probe))))

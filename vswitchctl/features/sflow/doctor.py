@@ -16,7 +16,8 @@ def check_routes(host: RunningHost) -> Iterator[FindingView]:
     """Report for each collector whether the host has a route to it."""
     bridges = host.desired.ovs.bridges.values()
     for collector in sorted({text for bridge in bridges if bridge.sflow for text in bridge.sflow.targets}):
-        if source := find_source_address(collector):
+        source = find_source_address(collector)
+        if source:
             yield _finding(level="ok", found=f"the host has a route from {source} to collector {collector}")
         else:
             problem = describe_missing_routes([collector])

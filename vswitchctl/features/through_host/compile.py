@@ -62,7 +62,8 @@ def _guarded_exits(
     }
     by_bridge = defaultdict[str, tuple[GuardedExit, ...]](tuple)
     for (bridge, end), ofport in numbers.items() if exits else ():
-        if (found := by_uplink.get(end)) is not None:
+        found = by_uplink.get(end)
+        if found is not None:
             router = Section.ROUTERS.id(found.router)
             sources = (*(prefix for prefix in found.public if prefix.version == 6), *found.unique_local)
             guarded = GuardedExit(

@@ -35,7 +35,8 @@ def refuse_on_host(check: HostCheck) -> None:
         prefixes = {*found.public, *found.private}.difference(*((*one.public, *one.private) for one in known))
         for prefix in sorted(prefixes, key=str):
             _refuse_used_prefix(check, found, prefix)
-            if taken := sorted(str(hop) for hop in next_hops if hop is not None and hop in prefix):
+            taken = sorted(str(hop) for hop in next_hops if hop is not None and hop in prefix)
+            if taken:
                 raise Conflict(
                     f"{entity}: the host cannot route {prefix} to the router, because {taken[0]} is a next "
                     "hop of the host",
@@ -128,7 +129,8 @@ def warn_about_host(plan: HostPlan) -> Iterator[str]:
 def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Iterator[str]:
     for name in topology.routers[found.router].networks:
         for subnet in routed_subnets(topology.networks[name]):
-            if hidden := sorted(str(address) for address in way.addresses if address in subnet):
+            hidden = sorted(str(address) for address in way.addresses if address in subnet)
+            if hidden:
                 yield (
                     f"{Section.NETWORKS.id(name)}: the subnet {subnet} contains the host's address "
                     f"{hidden[0]}, so the endpoints of router '{found.router}' cannot reach the host's LAN"

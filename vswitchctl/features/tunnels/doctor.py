@@ -41,7 +41,8 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             continue
         for peer, address, mtu in paths:
             echo = facts.echoes.get(address)
-            if fault := _dead_tunnel(stored, facts, peer, address):
+            fault = _dead_tunnel(stored, facts, peer, address)
+            if fault:
                 yield _error(stored, peer, "tunnels", fault)
             elif fault := diagnose_mtu(f"host {facts.host}", f"host {peer}", mtu, echo):
                 yield _error(stored, peer, MTU_CHECK, fault)

@@ -197,7 +197,8 @@ class MigrationWay(RequestBody):
 
     def check_release(self, host: str, version: str) -> None:
         """Raise Conflict if a host that handles this request would ignore one of its options."""
-        if (options := self.new_options()) and parse_version(version) < (0, 9, 0):
+        options = self.new_options()
+        if options and parse_version(version) < (0, 9, 0):
             raise Conflict(
                 f"host '{host}' runs vswitchctl {version}, which would ignore {' and '.join(options)}",
                 "upgrade that host to release 0.9.0 and restart its daemon, or migrate without the option",

@@ -89,7 +89,8 @@ class CaptureSession:
         name = self.stream.endpoint
         try:
             intent = self._store.read()
-            if (stored := intent.get(name.partition("/")[0])) is not self._stored:
+            stored = intent.get(name.partition("/")[0])
+            if stored is not self._stored:
                 self._stored = stored
                 self.local.target = find_target(intent, name, self._loop.host)
         except Unreachable as error:
@@ -101,7 +102,8 @@ class CaptureSession:
         host = self.local.target.host
         was_known = host in self._remotes
         self._connect_hosts()
-        if remote := self._remotes.get(host):
+        remote = self._remotes.get(host)
+        if remote:
             if not was_known:
                 remote.warn("the endpoint arrived before the capture was connected to the host")
             elif failure := remote.error:

@@ -58,7 +58,8 @@ class TrafficService:
     def current(self, topology: str | None = None) -> HostTraffic:
         """Return the traffic of one topology, or of all topologies."""
         with self._lock:
-            if (began := time.monotonic()) >= self._next_read_time:
+            began = time.monotonic()
+            if began >= self._next_read_time:
                 self._cached = self._read()
                 # A dump occupies the main thread of ovs-vswitchd, so a slow dump is repeated less often.
                 interval = max(MIN_READ_INTERVAL, (time.monotonic() - began) / MAX_TIME_SHARE)

@@ -228,7 +228,8 @@ class _Comparison:
     ) -> Iterator[DeclaredChange]:
         """Yield a change if an object was added, removed or modified, ignoring the `skipped` keys."""
         if old is not None and new is not None:
-            if fields := [*field_changes(old, new, skipped), *more_fields]:
+            fields = [*field_changes(old, new, skipped), *more_fields]
+            if fields:
                 yield self._change(subject, old, new, fields)
         elif new is not None:
             fields = [FieldChange(key=key, new=text) for key, text in format_fields(new, skipped).items()]

@@ -26,7 +26,8 @@ def default_deny_warnings(old: Topology, new: Topology) -> Iterator[str]:
             for direction in _find_directions(old, earlier) - _find_directions(new, settings):
                 opened[direction].append(name)
     for direction, word in _DIRECTION_WORDS.items():
-        if names := opened[direction]:
+        names = opened[direction]
+        if names:
             yield (
                 f"no {word} rule remains for {list_some(names)}, so the default deny ends and all {word} "
                 f"traffic is allowed. To keep it closed, add the rule "

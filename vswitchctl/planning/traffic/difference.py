@@ -167,7 +167,8 @@ def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator
     yield from precise
     named = Ranges.union(box.services for box in precise)
     for box in filter(is_vague, boxes):
-        if rest := box.services - named:
+        rest = box.services - named
+        if rest:
             yield box._replace(services=rest)
 
 
@@ -177,7 +178,8 @@ def _find_areas(group: Group) -> frozenset[str]:
     for role in group.roles:
         topology = role.site.topology
         areas.add(role.port.network)
-        if router := topology.routers.get(router_of(topology).get(role.port.network, "")):
+        router = topology.routers.get(router_of(topology).get(role.port.network, ""))
+        if router:
             areas.update(router.networks, filter(None, [router.outside]))
     return frozenset(areas)
 

@@ -26,7 +26,8 @@ def list_name_differences(groups: Iterable[Group]) -> Iterator[NameDifference]:
             before, named_before = _find_allowed(group.before, name)
             after, named_after = _find_allowed(group.after, name)
             for gained, changed in ((True, after - before), (False, before - after)):
-                if services := changed & (named_before | named_after):
+                services = changed & (named_before | named_after)
+                if services:
                     yield NameDifference(gained, group, name, services)
 
 

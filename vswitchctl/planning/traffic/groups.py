@@ -157,7 +157,8 @@ class Group:
         return self._places[key]
 
     def _find_places(self, role: Role, addresses: Ranges) -> Iterator[tuple[AddressKind, Ranges]]:
-        if own := addresses & role.primary:
+        own = addresses & role.primary
+        if own:
             yield AddressKind.PRIMARY, self._primary_places(role, own)
         rest = addresses - self.primary
         multicast = rest & role.site.ways.multicast_addresses(role.port.network)

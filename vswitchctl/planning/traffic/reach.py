@@ -126,7 +126,8 @@ def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
     kept = box.services & way.after_nat(way.services)
     if kept:
         traffic[path._replace(inside_port=0)].append(box._replace(services=kept))
-    if translated := box.services - kept:
+    translated = box.services - kept
+    if translated:
         traffic[path].append(box._replace(services=translated))
 
 

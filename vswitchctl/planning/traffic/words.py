@@ -70,7 +70,8 @@ def _list_protocols(some: Ranges, version: int) -> list[str]:
         if port - 1 in some and stop in some:
             some |= Ranges.one(port)
     for name, protocol in _WITH_PORTS.items():
-        if own := some & protocol:
+        own = some & protocol
+        if own:
             is_all = own.size == _PROTOCOL_SIZE
             items.append(name if is_all else f"{name} {_join_ports(own)}")
     for start, stop in (some & _OTHER_PROTOCOLS).pairs():

@@ -318,7 +318,8 @@ def _check_joining_bridges(subject: Subject, network: str, external: list[str]) 
     switches = [*subject.wires.attached.get(network, {}).values(), *external, *joining]
     first = next(switch for switch in switches if part(switch) is not None)
     reached = {part(switch) for switch in (first, *external)}
-    if cut_off := [bridge for bridge in joining if part(bridge) not in reached]:
+    cut_off = [bridge for bridge in joining if part(bridge) not in reached]
+    if cut_off:
         message = (
             f"VMs can join network '{network}' on bridges that have no path to bridge '{first}' in that "
             f"network: {list_some(cut_off)}"

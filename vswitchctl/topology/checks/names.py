@@ -102,7 +102,8 @@ def check_bridge_devices(subject: Subject) -> Iterator[Issue]:
         elif isinstance(node, Bridge | LinuxBridge) and name not in renamed:
             users[hosts.get(name), name] = name
     for name, device in renamed.items():
-        if (user := users.setdefault((hosts.get(name), device), name)) != name:
+        user = users.setdefault((hosts.get(name), device), name)
+        if user != name:
             message = f"node '{user}' already uses the device {shown(device)} of this host"
             yield Issue(("nodes", name, "device"), message, "declare each device only once")
 

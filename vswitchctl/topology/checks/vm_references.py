@@ -23,7 +23,8 @@ The type `DomainName` in `model.document.value_types` has the same limit.
 
 def endpoint_issues(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     """Check the name of an interface or of a VM."""
-    if name := parse_reference(end):
+    name = parse_reference(end)
+    if name:
         yield from reference_issues(subject, name, path)
         yield from check_no_port_number(name, path)
     elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end)[0]):

@@ -44,7 +44,8 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
                         "change the node with 'vswitchctl node set', or add it to the file",
                     )
             case ("acls", name, *_) if name == HOST_PORT_ACL and name not in (data.get("acls") or ()):
-                if implied := plain(meaning_of(original)).get("acls", {}).get(name):
+                implied = plain(meaning_of(original)).get("acls", {}).get(name)
+                if implied:
                     data = {**data, "acls": {**(data.get("acls") or {}), name: implied}}
         data = _edited(data, _without_implied_tenant(edit, data), 0)
     return splice(text, data)

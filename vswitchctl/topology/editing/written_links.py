@@ -31,7 +31,8 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     implied = dict(zip(old_identities[len(listed) :], old[len(listed) :], strict=True))
     by_node = defaultdict[str, list[Data]](list)
     for identity, link in remaining.items():
-        if node := _endpoint_of(link):
+        node = _endpoint_of(link)
+        if node:
             by_node[node].append(link)
         elif implied.get(identity) != link:
             entries.append(link)

@@ -170,7 +170,8 @@ def split_port(topology: Topology, text: str) -> tuple[str, int]:
     If the whole text names an interface, it is not split. For example, 'web1:52:54:00:00:00:80' can name a
     NIC by its MAC address.
     """
-    if reference := split_reference_port(text):
+    reference = split_reference_port(text)
+    if reference:
         return reference
     end, _, port = text.rpartition(":")
     if topology.interface(text) is None and end and port.isdecimal():

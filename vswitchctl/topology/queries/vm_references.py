@@ -98,7 +98,8 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
-        if name := parse_reference(text):
+        name = parse_reference(text)
+        if name:
             users[name.network, name.domain_name][entity] = None
     by_name = claimants(members, document.hosts) if users else {}
     references = []

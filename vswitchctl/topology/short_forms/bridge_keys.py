@@ -55,7 +55,8 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
                 stripped_node = copy_of(stripped_node)
                 stripped_node["interfaces"] = copy_of(stripped_node["interfaces"])
             stripped_node["interfaces"][interface_name] = interface.without(KEY)
-            if key := _read_key(expansion, interface, ("nodes", name, "interfaces", interface_name)):
+            key = _read_key(expansion, interface, ("nodes", name, "interfaces", interface_name))
+            if key:
                 keys.of_interfaces[interface_name] = key
         if stripped_node is not node:
             expansion.replace("nodes", name, stripped_node)

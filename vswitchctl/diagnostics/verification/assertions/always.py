@@ -68,7 +68,8 @@ class _Side(NamedTuple):
 def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     chosen = [_choose(site, selector) for selector in (assertion.senders, assertion.receivers)]
     for stations, _ in chosen:
-        if found := next((station for station in stations if station.bypasses), None):
+        found = next((station for station in stations if station.bypasses), None)
+        if found:
             return bypassed(found)
     senders, receivers = (
         list(_sides(site, *one, way)) for one, way in zip(chosen, ("out", "in"), strict=True)
@@ -82,7 +83,8 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
             pair = find_pair(_members(sender, EVERY_ADDRESS), _members(receiver, EVERY_ADDRESS))
             if pair is not None and not (pair[0].port.is_uplink and pair[1].port.is_uplink):
                 is_checked = True
-                if broken := next(_failures(site, sender, receiver, wanted, pair), None):
+                broken = next(_failures(site, sender, receiver, wanted, pair), None)
+                if broken:
                     return broken
     outer = chosen[1][1]
     if is_checked and outer is not None and _may_be_closed(site, senders, outer):
@@ -108,7 +110,8 @@ def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Sid
     if addresses and addresses != EVERY_ADDRESS:
         site.work.spend(len(site.stations) // 8)
         for station in site.stations:
-            if own := station.addresses & addresses:
+            own = station.addresses & addresses
+            if own:
                 stations[station] = stations.get(station, NOTHING) | own
     is_internet = OUTSIDE in labels or addresses == EVERY_ADDRESS
     outer = internet(site.topology) if is_internet else addresses & undeclared_addresses(site.topology)
@@ -180,7 +183,8 @@ def _failures(
     for box in boxes[:1] if sender.is_internet or receiver.is_internet else boxes:
         working = _arriving(site, _usable_ways(site, sender, receiver, box))
         for sources, targets, services in subtract([box], working, site.work):
-            if found := find_pair(_members(sender, sources), _members(receiver, targets)):
+            found = find_pair(_members(sender, sources), _members(receiver, targets))
+            if found:
                 source = choose_address(site.topology, found[0], sources)
                 target = choose_address(site.topology, found[1], targets, source)
                 one = Box(*map(Ranges.one, (source, target, choose_service(services))))

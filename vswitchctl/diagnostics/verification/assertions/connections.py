@@ -102,7 +102,8 @@ def connections(site: Site, a: End, b: End, way: Way) -> Iterator[Box]:
     inbound = list(_passing(site, b, source, way.after_nat(way.services)))
     for destinations, sent in _passing(site, a, destination, way.services):
         for sources, received in inbound:
-            if services := sent & way.before_nat(received):
+            services = sent & way.before_nat(received)
+            if services:
                 yield Box(way.sources if way.seen else sources, way.targets or destinations, services)
 
 

@@ -102,7 +102,8 @@ class Filter:
         self._joining: list[tuple[int, str, list[int]]] = []
         for network, (pool, identities) in peers.joining.items():
             work.spend(len(identities))
-            if masked := {bits & self.mask for bits in identities} - {0}:
+            masked = {bits & self.mask for bits in identities} - {0}
+            if masked:
                 marker = 1 << self.mask.bit_length() + len(self._joining)
                 self._joining.append((marker, network, [0, *sorted(masked)]))
                 sets[marker] = pool

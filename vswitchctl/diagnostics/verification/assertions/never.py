@@ -53,7 +53,8 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     ):
         return _NO_COMMON_VERSION
     for sender, receiver in _suspects(site, senders, receivers, wanted):
-        if broken := next(_violations(site, sender, receiver, wanted), None):
+        broken = next(_violations(site, sender, receiver, wanted), None)
+        if broken:
             return broken
     return next((bypassed(station) for side in sides for station in side if station.bypasses), HOLDS)
 
@@ -64,7 +65,8 @@ def _suspects(
     """Yield the pairs of parties, except those whose networks or rules obviously let nothing through."""
     by_network: dict[str, list[tuple[Party, Ranges]]] = {}
     for receiver in receivers:
-        if admitted := receiver.filter.possible_peers(wanted):
+        admitted = receiver.filter.possible_peers(wanted)
+        if admitted:
             by_network.setdefault(receiver.terminal.port.network, []).append((receiver, admitted))
     sent = wanted | site.ways.forwarded_services
     for sender in (party for party in senders if by_network and party.filter.possible & sent):

@@ -34,7 +34,8 @@ def passages(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[P
     for out in _openings(site, sender.filter, as_destinations(site, receiver, way), way.services):
         site.work.spend(len(inbound))
         for into in inbound:
-            if services := out.services & way.before_nat(into.services):
+            services = out.services & way.before_nat(into.services)
+            if services:
                 yield Passage(out, into, services)
 
 
@@ -58,6 +59,7 @@ def _openings(site: Site, rules: Filter, remotes: Sequence[Remote], wanted: Rang
         for addresses, variants in rules.split(remote):
             site.work.spend(len(variants))
             for bits in variants:
-                if services := rules.verdicts(bits).allowed & wanted:
+                services = rules.verdicts(bits).allowed & wanted
+                if services:
                     openings.append(Opening(addresses, bits, services))
     return openings

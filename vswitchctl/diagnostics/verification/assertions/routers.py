@@ -122,7 +122,8 @@ def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:
         (subnets([prefix]), Hop(router.outside or "", None)) for prefix in outer_routes(topology, router)
     )
     for route in router.routes:
-        if network := next_hop_network(topology, router, route):
+        network = next_hop_network(topology, router, route)
+        if network:
             routes.append((subnets([route.to]), Hop(network, parse_address(route.via))))
     usable = ROUTABLE - single_addresses(text for network in networks.values() for text in network.gateway)
     return {hop: some & usable for hop, some in longest_matches(routes).items()}

@@ -190,7 +190,8 @@ class Ways:
         network = sender.port.network
         sources = [sender.port.forged, OWN_LINK_LOCAL, self.outer_addresses(network)]
         router = self._router_of.get(network)
-        if found := self._exits.get(router.outside if router else network):
+        found = self._exits.get(router.outside if router else network)
+        if found:
             sources.append(EVERY_ADDRESS if len(self._routed_lans) > 1 else exit_host_addresses(found))
         return Ranges.union((sender.addresses, *sources))
 
@@ -238,7 +239,8 @@ class Ways:
             router = self._router_of.get(network)
             routed = self.routed_addresses(network)
             for version, addresses in VERSIONS.items():
-                if sources := (sender.addresses | sender.port.forged) & addresses & ROUTABLE:
+                sources = (sender.addresses | sender.port.forged) & addresses & ROUTABLE
+                if sources:
                     way = Way(sources, addresses & ROUTABLE, OF_VERSION[version], networks=(network,))
                     legs += self._routed(sender, way, router) if router and routed & addresses else ()
                     legs.append(_Leg(way, Hop(network, None)))

@@ -84,7 +84,8 @@ def configure_device(spec: DeviceSpec) -> None:
 def delete_device() -> None:
     """Delete the device with its routes, if vswitchctl has created it. Raises ApplyError."""
     try:
-        if (link := read_device()) is not None and is_owned(link):
+        link = read_device()
+        if link is not None and is_owned(link):
             LOG.info("deleting the WireGuard device %s", WIREGUARD_DEVICE)
             call_iproute(lambda ip: ip.link("del", index=link.index))
     except OSError as error:

@@ -88,6 +88,7 @@ def _read_settings(wireguard: WireGuard) -> _Settings:
             key = peer.get_attr("WGPEER_A_PUBLIC_KEY").decode()
             subnets = peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
             settings.allowed_ips.setdefault(key, []).extend(subnet["addr"] for subnet in subnets)
-            if endpoint := peer.get_attr("WGPEER_A_ENDPOINT"):
+            endpoint = peer.get_attr("WGPEER_A_ENDPOINT")
+            if endpoint:
                 settings.endpoints[key] = endpoint["addr"], endpoint["port"]
     return settings

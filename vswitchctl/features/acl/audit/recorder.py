@@ -152,7 +152,8 @@ class Recorder(Worker, Watcher):
             if is_empty and bridge not in auditing:
                 self._bridges.discard(bridge)
         for mark in tuple(self._unsaved):
-            if (record := self._records.get(mark)) is not None:
+            record = self._records.get(mark)
+            if record is not None:
                 record.name_new_entries(partial(_read_recent_names, intent, record))
             self._files.store(mark, self._records.get(mark))
             self._unsaved.discard(mark)
@@ -214,5 +215,6 @@ class Recorder(Worker, Watcher):
         return flows
 
     def _delete_flows(self, bridge: str, flows: Collection[CountedFlow]) -> None:
-        if failures := self._loop.at(bridge).openflow.apply(bridge, {}, [flow.key for flow in flows]):
+        failures = self._loop.at(bridge).openflow.apply(bridge, {}, [flow.key for flow in flows])
+        if failures:
             raise ApplyError(f"bridge '{bridge}' refused to delete an audit entry: {failures[0].message}")

@@ -189,9 +189,11 @@ def _record_warnings(
         )
     for host, reason in sorted(missing_hosts.items()):
         yield f"The record lacks the traffic on host '{host}': {reason}."
-    if ethertypes := sorted({entry.protocol for entry in without_rule if entry.kind == "non-ip"}):
+    ethertypes = sorted({entry.protocol for entry in without_rule if entry.kind == "non-ip"})
+    if ethertypes:
         yield f"Rules allow only IP traffic, so these Ethertypes will be dropped: {list_some(ethertypes)}."
-    if peers := sorted({entry.peer for entry in without_rule if entry.kind == "invalid"}):
+    peers = sorted({entry.peer for entry in without_rule if entry.kind == "invalid"})
+    if peers:
         yield (
             f"Some packets to or from {list_some(peers)} belong to no connection, and will be dropped. If "
             "the other direction of this traffic takes a different path, write stateless rules for it."
@@ -207,7 +209,8 @@ def _rule_warnings(topology: Topology, end: str, suggestions: Sequence[Suggested
             f"{CLIENT_PORTS}. Apply the stateless rules in audit mode first, and check the record again."
         )
     for acl, added in Counter(new.acl for new in suggestions).items():
-        if others := sorted(_acl_users(topology, acl).keys() - {end}):
+        others = sorted(_acl_users(topology, acl).keys() - {end})
+        if others:
             yield f"The new rules of ACL {acl} will also apply to {list_some(others)}."
         if added + len(topology.acls[acl]) > MAX_RULES:
             yield f"ACL {acl} would exceed the limit of {MAX_RULES} rules. Use --wide to get fewer rules."

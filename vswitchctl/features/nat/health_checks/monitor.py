@@ -64,7 +64,8 @@ class TargetMonitor(Worker, Watcher):
 
     def _record_result(self, key: ProbeKey, result: ProbeResult) -> None:
         with self._lock:
-            if (state := self._states.get(key)) is None:
+            state = self._states.get(key)
+            if state is None:
                 return
             self._states[key] = state.after(self._last_results.get(key), result)
             self._last_results[key] = result

@@ -133,7 +133,8 @@ class UnansweredConnections(Worker, Watcher):
         owner = Owner(stored.topology.name, Section.ROUTERS.id(targets[0].router))
         table = Conntrack(datapath, bridge, self._context.loop.openflow, self._context.appctl)
         zone = stored.zones[owner.entity]
-        if connections := list(find_unanswered_connections(stored.topology, targets, table.read(zone))):
+        connections = list(find_unanswered_connections(stored.topology, targets, table.read(zone)))
+        if connections:
             table.end(zone, connections)
             LOG.info(
                 "ended %s that waited for a failed target",

@@ -82,7 +82,8 @@ class WireGuardDevice(HostSetting[str, EncryptedMesh]):
         bridges = inputs.desired.ovs.bridges
         userspace = {name for name, bridge in bridges.items() if bridge.datapath_type != "system"}
         for name, mesh in meshes.items():
-            if unusable := mesh.bridges & userspace:
+            unusable = mesh.bridges & userspace
+            if unusable:
                 problems[name] = Problem("failed", str(userspace_error(min(unusable))))
         return problems
 
@@ -124,7 +125,8 @@ class WireGuardDevice(HostSetting[str, EncryptedMesh]):
         configure_device(spec)
         if published_keys is not None:
             self._store.publish_tunnel_key(own_keys.public)
-            if (used_keys := {name: peer.public_key for name, peer in peers.items()}) != saved_keys:
+            used_keys = {name: peer.public_key for name, peer in peers.items()}
+            if used_keys != saved_keys:
                 self._files.save_peer_keys(used_keys)
         check_loopback_is_private()
         return problems

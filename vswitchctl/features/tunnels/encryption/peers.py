@@ -37,13 +37,15 @@ def choose_peers(
         if not KEY_PATTERN.fullmatch(key):
             reason = f"host '{name}' has not published a valid WireGuard key yet; check that its daemon runs"
             return Problem("waiting", reason)
-        if (other := key_owners.setdefault(key, name)) != name:
+        other = key_owners.setdefault(key, name)
+        if other != name:
             return Problem(
                 "failed",
                 f"hosts '{other}' and '{name}' have the same WireGuard key; delete the file wireguard.key "
                 f"in the state directory of host '{name}'",
             )
-        if (other := address_owners.setdefault(address, name)) != name:
+        other = address_owners.setdefault(address, name)
+        if other != name:
             return Problem(
                 "failed",
                 f"the host names '{other}' and '{name}' result in the same address inside WireGuard; rename "
@@ -60,6 +62,7 @@ def choose_peers(
 
     for topology, mesh in meshes.items():
         for name, endpoint in mesh.peers.items():
-            if problem := add_peer(name, endpoint):
+            problem = add_peer(name, endpoint)
+            if problem:
                 choice.problems.setdefault(topology, problem)
     return choice
