@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import HealthCheck, settings
 
-from vswitchctl.time_scale import TIME_SCALE, scaled
+from vswitchctl.runtime.time_scale import TIME_SCALE, scaled
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser

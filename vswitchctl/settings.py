@@ -15,7 +15,7 @@ from vswitchctl import config_file
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.ovsdb_addresses import check_private_way
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PREFIX: Final = config_file.PREFIX
 

@@ -24,7 +24,6 @@ from dataclasses import dataclass
 from openflow_apps.acl.directions import FROM, TO
 from openflow_apps.acl.gateway_ping import echo_reply_flows
 from openflow_apps.conntrack.transferred_connections import renewing
-from vswitchctl.memo import Latest, function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, Switch
@@ -35,6 +34,7 @@ from vswitchctl.pipeline.tables import (
     ACL_TO,
     Table,
 )
+from vswitchctl.runtime.memo import Latest, function_cache
 
 
 def _cached_rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry, ...]:

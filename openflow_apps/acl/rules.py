@@ -11,7 +11,6 @@ from itertools import product
 from typing import NamedTuple, cast
 
 from openflow_apps.acl.unfiltered import LINK_LOCAL
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry
 from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, OF_DNS_NAME, AclRule
 from vswitchctl.pipeline import fields as f
@@ -31,6 +30,7 @@ from vswitchctl.pipeline.registers import (
     Bits,
 )
 from vswitchctl.pipeline.tables import Table
+from vswitchctl.runtime.memo import function_cache
 
 STATELESS = 65000
 INVALID = 32990

@@ -13,7 +13,6 @@ from typing import Final
 
 from openflow_apps.lan.loop_probe import LOOPBACK
 from vswitchctl import frames
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import VlanResponder
 from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field
@@ -22,6 +21,7 @@ from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, ETH_TYPE, IN_PORT, VLAN
 from vswitchctl.pipeline.punt import Opcode, PacketOut, punt
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
+from vswitchctl.runtime.memo import function_cache
 
 PROBER = 0x0E76 << 32
 RESPONDER = 0x0E77 << 32

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 
 from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from openflow_apps.port_security.refused_macs import record_refused_mac
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
@@ -52,6 +51,7 @@ from vswitchctl.pipeline.fields import (
     Field,
 )
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
+from vswitchctl.runtime.memo import function_cache
 
 DHCP_SERVER = 67
 DHCP_CLIENT = 68

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.switching.ports import bond_flows, port_flows, underlay_flows
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
@@ -55,6 +54,7 @@ from vswitchctl.pipeline.tables import (
     UNKNOWN_STORM,
     Table,
 )
+from vswitchctl.runtime.memo import function_cache
 
 KNOWN = 100
 FLOODED = 90

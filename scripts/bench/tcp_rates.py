@@ -11,7 +11,7 @@ import struct
 import time
 
 from tests.support.traffic.tcp_path import TcpPath, close_from_server
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 WARM_UP_SECONDS = 0.05
 """This time covers ARP, the upcalls and TCP's slow start."""

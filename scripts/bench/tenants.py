@@ -26,7 +26,7 @@ from tests.support.scenarios.shared_table import FLOOD, TENANTS, keep_udp_connec
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 from vswitchctl.reconcile.setting_runner import SETTLE_SECONDS
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MODES = "off", "auto", "always"
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from tests.support.switch.instances import Ovs
 from tests.support.waiting import until
 from vswitchctl.daemon.switch import Switch
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(20)
 

@@ -23,7 +23,7 @@ from vswitchctl.cluster.own_member import LocalMemberMonitor
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.member_file import read_topology_names
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SIZE = "600k"
 """Room for a database and its copy, and soon full."""

@@ -15,7 +15,7 @@ from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.intent.write_log import LOG_LENGTH
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.views.tokens import Role, StoredToken
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 __all__ = ["connect"]
 

@@ -34,8 +34,8 @@ from vswitchctl.features.conntrack.zone_limits import UPDATE_INTERVAL
 from vswitchctl.model.state.conntrack import Connection, Ends
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 pytestmark = pytest.mark.timeout(300)
 

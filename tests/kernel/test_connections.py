@@ -13,7 +13,7 @@ from tests.support.scenarios.reject import example
 from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.select import select_transferable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 BULK = 5_000_000
 SINK = """

@@ -16,7 +16,7 @@ from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import VNI, encrypted_site
 from tests.support.traffic import frames
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.encryption import inner_address
 
 DEVICE, WIREGUARD, VXLAN = "vswitchctl-wg", 6644, 4789

@@ -15,7 +15,7 @@ from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FILE = """
 name: lan

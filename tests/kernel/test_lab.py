@@ -9,7 +9,7 @@ from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
 from vswitchctl.lab.lab import API_SOCKET
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 HOSTS = {"hv1": ("red-1", "10.30.1.11"), "hv2": ("red-2", "10.30.1.12"), "hv3": ("red-3", "10.30.1.13")}
 

@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 @pytest.mark.parametrize("seed", [3, 8])

@@ -6,7 +6,7 @@ import subprocess
 
 from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 def test_quickstart_shows_what_is_expected(stack: Stack) -> None:

@@ -8,7 +8,7 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PAIRS = {
     "hv1": ("web-1", ("10.1.0.13", "10.2.0.12", "fd00:2::13")),

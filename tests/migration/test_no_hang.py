@@ -13,7 +13,7 @@ import pytest
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 from tests.support.vms.domain import domain
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MIGRATE = ("vswitchctl", "migrate", "busy", "--to", "hv2")
 

@@ -21,7 +21,7 @@ from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.features.lan.shared_routers import shared_routers
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load
 
 HOSTS = {"red-1": "hv1", "red-2": "hv2", "red-3": "hv3", "blue-1": "hv1", "blue-2": "hv3"}

@@ -26,7 +26,7 @@ from tests.support.waiting import PATIENCE, until
 from vswitchctl.features.lan.failover_order import lan_gateways
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology, split_end
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load, load_text
 

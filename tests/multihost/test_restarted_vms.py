@@ -16,7 +16,7 @@ from tests.support.lab.site import Site
 from tests.support.migration.guests import GuestLab
 from tests.support.vms.domain import Nic, domain
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 NICS = {
     "web1": Nic("52:54:00:aa:00:01", "dhcp", "network", "web", offload=True),

@@ -10,7 +10,7 @@ from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
 from tests.support.trace_output import stage_lines
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FAILURE_TIMEOUT = scaled(15.0)
 """A command must fail sooner than a request to a frozen ovs-vswitchd would time out, which is 30 seconds."""

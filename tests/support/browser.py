@@ -15,7 +15,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, sync_playwright
 
 from tests.support.paths import ROOT
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 CHROMIUM = "/usr/bin/chromium"
 AXE_SCRIPT = ROOT / "build/page/node_modules/axe-core/axe.min.js"

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MAX_LOG_LINES = 40
 MAX_WARNING_LINES = 8

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 T = TypeVar("T")
 

@@ -23,8 +23,8 @@ from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
 from vswitchctl.drivers.netns import enter
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 from vswitchctl.topology import load_text
 
 pytestmark = pytest.mark.both_datapaths

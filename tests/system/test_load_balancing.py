@@ -18,7 +18,7 @@ from tests.support.scenarios.nat_protocols import check_ftp, check_tftp
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.pings import until_pinged
 from vswitchctl.pipeline.client_shares import address_share
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 pytestmark = pytest.mark.both_datapaths
 

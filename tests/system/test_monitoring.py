@@ -71,7 +71,7 @@ def test_prometheus_raises_an_alert_with_the_files_of_the_package(stack, tmp_pat
 
 LOGGING = """
 import logging, sys
-from vswitchctl import logs
+from vswitchctl.runtime import logs
 logs.set_up("DEBUG", sys.argv[1])
 for level in ("DEBUG", "INFO", "WARNING", "CRITICAL"):
     logging.getLogger("test").log(getattr(logging, level), "text")

@@ -11,7 +11,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.traffic import frames
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 pytestmark = pytest.mark.both_datapaths
 

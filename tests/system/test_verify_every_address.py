@@ -20,7 +20,7 @@ from tests.support.scenarios.nat import outside
 from tests.support.traffic.frames import socket_in
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until_no_problems
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.dhcp import link_local_address
 
 pytestmark = pytest.mark.both_datapaths

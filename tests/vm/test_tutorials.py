@@ -20,7 +20,7 @@ import pytest
 from tests.support.documents import Block, blocks, prose
 from tests.support.paths import ROOT
 from tests.support.vms.domain import guest_files
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 TUTORIALS = ("first-network", "first-vm", "three-hosts")
 

@@ -15,7 +15,7 @@ from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
 from tests.support.vms.virt_install import virt_install
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 README = Path(__file__).parents[2] / "README.md"
 

@@ -29,7 +29,7 @@ from vswitchctl.errors import (
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.tokens import Caller
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 MEDIA_TYPE = "application/problem+json"
 URN = "urn:vswitchctl:problem:"

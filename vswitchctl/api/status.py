@@ -32,8 +32,8 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.inventory import PartView
 from vswitchctl.model.views.status import ProblemView, StatusView
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 DOCTOR_TIMEOUT: Final = scaled(30.0)
 

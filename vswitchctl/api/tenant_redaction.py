@@ -6,8 +6,8 @@ import re
 from collections.abc import Set
 from typing import Any, Final, TypeVar
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.views.common import View
+from vswitchctl.runtime.memo import function_cache
 
 PLACEHOLDER: Final = "(outside)"
 

@@ -22,7 +22,7 @@ from vswitchctl.cli.common.output import (
     warning_line,
 )
 from vswitchctl.errors import NotFound, Unreachable, UserError, VswitchctlError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
     from vswitchctl.membership.status import MembershipView

@@ -22,7 +22,7 @@ from vswitchctl.cli.common.output import (
     warning_line,
 )
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cluster.backup import DatabaseMaintenance

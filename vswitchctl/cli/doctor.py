@@ -10,7 +10,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import cell_of_lines, print_json, print_table, print_text
 from vswitchctl.errors import Unreachable
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

@@ -11,7 +11,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import note_line, print_document, print_json, warning_line, write_binary
 from vswitchctl.cli.common.topology_argument import only_topology, topology_name
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 
 def export(

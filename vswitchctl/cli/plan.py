@@ -24,8 +24,8 @@ from vswitchctl.cli.plan_text import (
 )
 from vswitchctl.cli.plan_warnings import new_warnings
 from vswitchctl.cli.undone_text import print_undone
-from vswitchctl.control_characters import escape_line
-from vswitchctl.plurals import counted
+from vswitchctl.text.control_characters import escape_line
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from rich.console import Console

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import (

@@ -9,7 +9,7 @@ import typer
 from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import load_file
 from vswitchctl.cli.common.output import print_findings, print_json, print_text
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.features.acl.flow_budget import AclCost

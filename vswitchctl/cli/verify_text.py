@@ -10,7 +10,7 @@ from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
 from vswitchctl.diagnostics.verification.verdicts import Why
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
 
 if TYPE_CHECKING:

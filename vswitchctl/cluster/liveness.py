@@ -13,7 +13,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import NotFound, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 STATUS_PATH: Final = "/api/v1/hosts"
 

@@ -7,8 +7,8 @@ from typing import Final
 from vswitchctl.drivers.ovsdb.select import as_list, find_served, select
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.database_copy import DATABASE
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(3.0)
 

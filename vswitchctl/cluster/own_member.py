@@ -9,8 +9,8 @@ from vswitchctl.cluster.faults import find_local_faults
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.model.views.database import FAILED, ClusterView
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 CHECK_INTERVAL = scaled(30.0)
 """The database server is checked at this interval. Each check reads the whole Raft log."""

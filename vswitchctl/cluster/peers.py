@@ -30,7 +30,7 @@ from vswitchctl.model.views.tokens import CALLER, acts_for_viewer
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import FileBackedCache
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.similar_names import suggest_name
 
 CONNECT_TIMEOUT = scaled(2.0)

@@ -12,7 +12,7 @@ from vswitchctl.cluster.members import CONNECT_TIMEOUT
 from vswitchctl.cluster.records import Location
 from vswitchctl.drivers.port_probe import Socket, probe_port
 from vswitchctl.model.document.ovsdb_addresses import member_address
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MAX_CONCURRENT_PROBES: Final = 64
 

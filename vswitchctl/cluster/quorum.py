@@ -7,8 +7,8 @@ from pathlib import Path
 from vswitchctl.cluster.status_text import parse_status
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
 from vswitchctl.errors import InternalError
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX
-from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(0.5)
 """The database server must report its quorum status within this many seconds.

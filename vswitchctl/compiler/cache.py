@@ -16,7 +16,7 @@ from operator import eq
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from vswitchctl.errors import InternalError
-from vswitchctl.memo import refuse_hidden_inputs, same
+from vswitchctl.runtime.memo import refuse_hidden_inputs, same
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)

@@ -32,7 +32,6 @@ from vswitchctl.compiler.switch_ports import pending_ports
 from vswitchctl.compiler.wiring import host_wiring, ovs_state
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.errors import InternalError
-from vswitchctl.memo import clear_function_caches
 from vswitchctl.model.meter import Meter
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import (
@@ -47,6 +46,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, MeterApp
+from vswitchctl.runtime.memo import clear_function_caches
 from vswitchctl.topology.layout_and_policy import only_policy, without_policy
 
 T = TypeVar("T")

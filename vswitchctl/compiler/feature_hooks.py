@@ -18,9 +18,9 @@ from vswitchctl.compiler.cache import Value
 from vswitchctl.compiler.wiring_builder import UplinkAttachment, WiringBuilder
 from vswitchctl.errors import InternalError
 from vswitchctl.feature import Hooks, load_hooks
-from vswitchctl.memo import refuse_hidden_inputs
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey, Remark
 from vswitchctl.model.switch import Membership, Switch, SwitchNetwork
+from vswitchctl.runtime.memo import refuse_hidden_inputs
 
 T = TypeVar("T")
 Key = TypeVar("Key")

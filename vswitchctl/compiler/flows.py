@@ -9,11 +9,11 @@ from operator import is_
 from typing import Any
 
 from vswitchctl.errors import InternalError
-from vswitchctl.memo import same
 from vswitchctl.model.flow import Entry, FlowTable, PartedTable
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, Part, PartedApp, Parts, ReadingApp, single
 from vswitchctl.pipeline.inserted_tables import TableLinker
+from vswitchctl.runtime.memo import same
 
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]

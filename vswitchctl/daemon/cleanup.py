@@ -20,8 +20,8 @@ from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.device_diff import plan_wiring
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 SWITCH_TIMEOUT = scaled(60.0)
 """The timeout in seconds for ovs-vswitchd to release the devices of deleted ports."""

@@ -30,8 +30,8 @@ from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 LINK: Final = Path("/usr/bin/vswitchctl")
 """The unit starts this link to the command. On RHEL, sudo would not find a link in /usr/local/bin."""

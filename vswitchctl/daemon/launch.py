@@ -26,8 +26,8 @@ from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor_process import start_supervisor, stop_supervisor
 from vswitchctl.errors import Conflict, UserError
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import PREFIX, Settings, answers
-from vswitchctl.time_scale import scaled
 
 EXIT_TIMEOUT = scaled(30.0)
 """The timeout in seconds for a daemon to exit after its start has failed."""

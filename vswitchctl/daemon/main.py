@@ -32,8 +32,8 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pki.directory import Directory
 from vswitchctl.reconcile.feature_hooks import SettingContext, create_host_settings, restore_facts
 from vswitchctl.reconcile.loop import Loop
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ import gc
 import signal
 import sys
 
-from vswitchctl import logs
+from vswitchctl.runtime import logs
 from vswitchctl.settings import Settings
 
 THREAD_SWITCH_INTERVAL = 0.001

@@ -20,8 +20,8 @@ from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.membership.setup import OUTSIDE_ADDRESSES, check_own_address, source_address
 from vswitchctl.pki import authority
 from vswitchctl.pki.directory import Directory
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings, make_private
-from vswitchctl.time_scale import scaled
 
 DEFAULT_PORT: Final = 8443
 HANDSHAKE_TIMEOUT: Final = scaled(5.0)

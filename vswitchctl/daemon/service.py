@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.errors import UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 UNIT: Final = "vswitchctl.service"
 

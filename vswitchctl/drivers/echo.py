@@ -14,7 +14,7 @@ from typing import Final
 
 from vswitchctl.frames import echo_request
 from vswitchctl.model.state.host_facts import PingResult
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 ECHO_TIMEOUT: Final = scaled(1.0)
 ROUND_INTERVAL: Final = scaled(0.05)

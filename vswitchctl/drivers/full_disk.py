@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

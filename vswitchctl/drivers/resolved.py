@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.errors import ApplyError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SOCKET: Final = Path("/run/systemd/resolve/io.systemd.Resolve")
 TIMEOUT: Final = 10

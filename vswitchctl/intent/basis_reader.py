@@ -13,10 +13,10 @@ from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.tables import CLAIMS, CONFIRMATION, HOST, MEMBER
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.addresses.automatic import Taken
 
 

@@ -16,7 +16,7 @@ from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.saved_conflicts import drop_conflicting_topologies
 from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.intent.tables import CLUSTER_RECORD
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 DATABASE_TIMEOUT = scaled(5.0)
 """The timeout of a database call, including retries. Calls for very large topologies get more time."""

@@ -18,7 +18,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.write_command import TopologyWrite
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 IDLE_TIMEOUT = 300.0
 """The replica of the whole database is closed after it has been unused for this many seconds."""

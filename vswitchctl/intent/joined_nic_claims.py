@@ -33,11 +33,11 @@ from vswitchctl.intent.joined_nic_notes import (
     lock_subjects,
     veto_note,
 )
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim, node_name
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Interface, Vm
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import function_cache
+from vswitchctl.runtime.time_scale import scaled
 
 TAKEOVER_TIMEOUT = scaled(10.0)
 """The host that owns a VM has this many seconds to dispute another host's claim on the VM."""

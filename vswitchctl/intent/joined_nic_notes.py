@@ -25,9 +25,9 @@ from uuid import UUID, uuid5
 from vswitchctl.drivers.ovsidl import read_decoded
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER
+from vswitchctl.runtime.memo import function_cache
 
 LOCK = "lock"
 HANDOVER = "handover"

@@ -20,7 +20,7 @@ from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.row_diff import set_columns
 from vswitchctl.intent.tables import MIGRATION_GRANT
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

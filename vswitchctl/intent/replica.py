@@ -28,10 +28,10 @@ from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
 from vswitchctl.intent.runtime_state import RuntimeState
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.joined_nics import JoinedNodes

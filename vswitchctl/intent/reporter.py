@@ -12,7 +12,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.migrations import Departure, MigrationView
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

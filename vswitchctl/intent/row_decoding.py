@@ -34,10 +34,10 @@ from vswitchctl.intent.tables import (
     TOPOLOGY,
     ChildColumn,
 )
-from vswitchctl.memo import same
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Node, Topology
+from vswitchctl.runtime.memo import same
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
 

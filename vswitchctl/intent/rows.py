@@ -39,9 +39,9 @@ from vswitchctl.intent.tables import (
     Table,
     Value,
 )
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import NO_PLACES, Places, Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.memo import Latest, Steady
 
 T = TypeVar("T")
 

@@ -24,7 +24,7 @@ from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
 from vswitchctl.drivers.syscalls import HOST_NAMESPACES, pidfd_open, pidfd_send_signal, setns
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab.boot import LOCK_FILE, OVERLAY_DIRECTORIES
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 KILL_TIMEOUT: Final = scaled(30.0)
 """The kernel has this many seconds to terminate all processes of a lab host."""

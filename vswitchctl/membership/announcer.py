@@ -11,8 +11,8 @@ from vswitchctl.cluster.records import Roster
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.membership import Announcement
 from vswitchctl.pki.directory import Directory
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

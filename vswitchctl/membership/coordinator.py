@@ -16,8 +16,8 @@ from vswitchctl.membership import decisions
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.store import DATABASE_TIMEOUT, RosterStore
 from vswitchctl.pki import pem
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from vswitchctl.cluster.records import CaKind, ClusterRecord, Contact, Location, Record
 from vswitchctl.model.document.value_types import Name
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 JOIN_SERVER_NAME: Final = "join"
 """If a client sends this SNI name, the member presents its member certificate instead of its identity."""

@@ -32,7 +32,7 @@ from vswitchctl.membership.messages import (
 )
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.pki import pem
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 LOG = logging.getLogger(__name__)
 AUDIT = logging.getLogger("vswitchctl.audit")

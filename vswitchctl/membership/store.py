@@ -12,8 +12,8 @@ from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import ApplyError, NotFound, Unreachable
 from vswitchctl.intent.tables import CLUSTER_RECORD, HOST, TUNNEL_KEY
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 DATABASE_TIMEOUT: Final = scaled(5.0)
 MAX_ATTEMPTS: Final = 10

@@ -19,9 +19,9 @@ from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.server import MembershipServer
 from vswitchctl.membership.store import RosterStore
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -19,7 +19,6 @@ from vswitchctl.compiler.learning import learn_limit
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.lan.gateway_announcements import floating_ip_frames
-from vswitchctl.logs import about
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.hosts import PeerRequest
@@ -34,6 +33,7 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
 

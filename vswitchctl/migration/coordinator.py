@@ -15,7 +15,6 @@ from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.memo import same
 from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.departed_vms import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, count_port_flows
@@ -28,8 +27,9 @@ from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import PREDICTED_TOPOLOGIES
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 HANDOVER_TIMEOUT = scaled(10.0)
 """The timeout in seconds for recording in the database that a namespace has moved to another host."""

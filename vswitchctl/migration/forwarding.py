@@ -24,7 +24,7 @@ from vswitchctl.model.views.vms import (
     MigrationWay,
 )
 from vswitchctl.planning.older_hosts import hosts_before
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROGRESS_TIMEOUT: Final = scaled(300.0)
 """The seconds to wait for the next progress report. TCP keepalives detect a dead host much sooner."""

@@ -25,7 +25,6 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.features.dns_rules.transfer import copy_learned_addresses
-from vswitchctl.logs import about
 from vswitchctl.migration.history import MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.migration.timeline import find_last_handover
@@ -38,9 +37,10 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
 from vswitchctl.topology.queries.number_holders import holder_of
-from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.migrations import MigrationView, Step
 from vswitchctl.model.views.vms import MigrationProgress
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 RECORD_TIMEOUT = scaled(15.0)
 """How long, in seconds, to wait for the source and destination hosts to record a migration.

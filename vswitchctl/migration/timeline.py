@@ -11,7 +11,7 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase, Step, StepView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 PHASE_EVENT_KINDS: Mapping[Phase, EventKind] = {
     Phase.PREPARE: EventKind.MIGRATION_PREPARE,

@@ -9,7 +9,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import TypeVar
 
-from vswitchctl.memo import Latest
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.placement import placement
@@ -17,6 +16,7 @@ from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.runtime.memo import Latest
 from vswitchctl.topology.queries.current_hosts import find_declared_switches
 
 Report = TypeVar("Report", Move, Arrival)

@@ -20,7 +20,7 @@ from functools import wraps
 from operator import eq, is_
 from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
 
-from vswitchctl.memo import refuse_hidden_inputs
+from vswitchctl.runtime.memo import refuse_hidden_inputs
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 T = TypeVar("T")

@@ -12,8 +12,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import Connection, Ends, canonical_address
+from vswitchctl.runtime.memo import function_cache
 
 _ATTRIBUTES = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
 _LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_ATTRIBUTES}")

@@ -15,13 +15,13 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
+from vswitchctl.runtime.memo import function_cache
 
 __all__ = [
     "BLOCKED_RULE",

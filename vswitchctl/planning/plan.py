@@ -15,7 +15,6 @@ from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.prepared import Basis, Prepared
-from vswitchctl.memo import Latest, Steady, same
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent, Stored
@@ -61,6 +60,7 @@ from vswitchctl.planning.vm_protection import (
 )
 from vswitchctl.reconcile.flow_dry_run import check_flows_supported
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.memo import Latest, Steady, same
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.layout_and_policy import without_policy
 from vswitchctl.topology.single_node import reduce_to_endpoints

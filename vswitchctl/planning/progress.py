@@ -20,10 +20,10 @@ from vswitchctl.errors import NotFound
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.text.plurals import counted
 
 MAX_OPERATIONS = 256
 """The daemon remembers at most this many operations, and discards the oldest operation first."""

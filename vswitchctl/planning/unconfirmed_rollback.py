@@ -12,8 +12,8 @@ from vswitchctl.errors import Forbidden, NotFound, Outdated, VswitchctlError
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.planning.cluster_progress import ClusterOperations
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, NodeRequest
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 
 class TopologyWriter:

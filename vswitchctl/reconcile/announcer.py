@@ -19,7 +19,7 @@ from vswitchctl.model.topology import Link, link_name
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.worker import Worker
 
 ANNOUNCE_INTERVAL: Final = 2.0
 """RFC 5227 section 1.1 prescribes two announcements that are this many seconds apart."""

@@ -18,7 +18,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.host_device import AwaitedUse, DeviceUse, host_port
 from vswitchctl.model.state.resources import DesiredState, Device
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
 """The seconds to wait after a boot for the host to configure a NIC that is also an uplink.

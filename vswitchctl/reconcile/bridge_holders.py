@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.derived import Appended, derived_index
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.holders import BridgeHolders, BridgeNumber, Holder
@@ -18,6 +17,7 @@ from vswitchctl.model.state.resources import DesiredState, OvsState, Owner, Port
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.reconcile.holder_file import HolderFile
+from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.queries.number_holders import (
     filtered_interfaces,
     holder_of,

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.logs import about
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import (
     DesiredState,
@@ -28,6 +27,7 @@ from vswitchctl.model.state.resources import (
     whole_topology,
 )
 from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with_held
+from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
 

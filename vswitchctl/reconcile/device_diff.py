@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from typing import Any
 
-from vswitchctl.memo import Latest
 from vswitchctl.model.entity_id import EntityId
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port, host_port_peer
@@ -22,6 +21,7 @@ from vswitchctl.model.state.resources import (
     PortKey,
 )
 from vswitchctl.reconcile.diff import Delta, diff
+from vswitchctl.runtime.memo import Latest
 
 
 @dataclass(frozen=True, slots=True)

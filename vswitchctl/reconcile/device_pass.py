@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 
-from vswitchctl.logs import about
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import host_port_peer
@@ -27,7 +26,8 @@ from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, outcomes
 from vswitchctl.reconcile.protocol import Begin, Progress
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

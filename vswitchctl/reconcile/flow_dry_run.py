@@ -31,7 +31,7 @@ from vswitchctl.pipeline.flow_kinds import Kind as FlowKind
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import PLAN_CACHE_TIMEOUT
 from vswitchctl.reconcile.protocol import Ovs
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 BRIDGE_CREATION_TIMEOUT = scaled(10.0)
 """ovs-vswitchd has this many seconds to create a bridge, which normally takes milliseconds."""

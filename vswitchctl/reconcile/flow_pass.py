@@ -26,7 +26,7 @@ from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.released_state import ReleasedState
 from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.similar_names import list_some
 
 NEW_BRIDGE_TIMEOUT = scaled(1.0)

@@ -6,8 +6,6 @@ import logging
 from collections.abc import Mapping
 
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
-from vswitchctl.logs import about
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices
@@ -15,8 +13,10 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork, is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, Remark
 from vswitchctl.model.topology import Uplink
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.protocol import Netlink
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.memo import Latest, Steady
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)

@@ -17,7 +17,6 @@ from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.domains import VmFacts
@@ -51,7 +50,8 @@ from vswitchctl.reconcile.snapshot import (
     SubmittedFacts,
 )
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import Latest, Steady
+from vswitchctl.runtime.time_scale import scaled
 
 MISSING_DEVICE = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
 """This placeholder represents a device that does not exist."""

@@ -18,7 +18,6 @@ from typing import Any, Final, Protocol
 
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
-from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.holders import InstalledHolders
@@ -43,7 +42,8 @@ from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.setting_runner import SettingRunner
 from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity, watchdog
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import Latest
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.number_holders import find_host_zones, numbered_graph
 
 TUNNEL_STARTUP_TIMEOUT: Final = scaled(5.0)

@@ -10,10 +10,10 @@ from __future__ import annotations
 import logging
 import time
 
-from vswitchctl.logs import about
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.protocol import Ovs
+from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
 

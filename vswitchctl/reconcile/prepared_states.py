@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from vswitchctl.memo import same
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, Facts
+from vswitchctl.runtime.memo import same
 
 
 class _Prepared(NamedTuple):

@@ -12,12 +12,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.logs import about
 from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.reconcile.backoff import retry_delay
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Attempt, HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

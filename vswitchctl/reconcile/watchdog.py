@@ -18,7 +18,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

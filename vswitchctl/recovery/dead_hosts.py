@@ -25,8 +25,8 @@ from vswitchctl.model.views.database import MemberView
 from vswitchctl.model.views.recovery import LivenessView
 from vswitchctl.pki.directory import Directory
 from vswitchctl.recovery.signs_of_life import Witness
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(6.0)
 

@@ -25,8 +25,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import VM_ADMISSION
 from vswitchctl.recovery.address_probes import find_address_conflicts
 from vswitchctl.recovery.running_vms import RunningVm, ask_for_running_nics, find_running_vms, is_among
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

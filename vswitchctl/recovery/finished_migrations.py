@@ -9,8 +9,8 @@ from typing import Final
 from vswitchctl.errors import ApplyError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -25,9 +25,9 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.recovery.dead_hosts import DeadHosts
 from vswitchctl.recovery.signs_of_life import DAEMON_REPLIES, Witness
 from vswitchctl.recovery.stopped_daemons import StoppedDaemons
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -14,8 +14,8 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Fact
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

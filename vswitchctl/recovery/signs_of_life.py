@@ -19,7 +19,7 @@ from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, 
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.recovery import LivenessView
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 
 CACHE_INTERVAL: Final = scaled(1.0)

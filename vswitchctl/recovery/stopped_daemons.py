@@ -14,7 +14,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.libvirt.remote_domains import find_departed_domains
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(3.0)
 

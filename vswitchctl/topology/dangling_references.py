@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from vswitchctl.memo import Latest
 from vswitchctl.model.derived import derived
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Topology, split_end
+from vswitchctl.runtime.memo import Latest
 
 
 class DanglingReferences:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from vswitchctl.memo import Latest, function_cache
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.document.vlan_interfaces import unlinked
 from vswitchctl.model.entity_id import EntityId, Section
@@ -31,6 +30,7 @@ from vswitchctl.model.topology import (
     link_name,
     with_trunk,
 )
+from vswitchctl.runtime.memo import Latest, function_cache
 from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.change_set import flat_sources
 from vswitchctl.topology.object_reuse import SectionReuse

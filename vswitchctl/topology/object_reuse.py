@@ -9,8 +9,8 @@ from __future__ import annotations
 from operator import is_
 from typing import Any, Final, TypeVar
 
-from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.memo import same
 
 _Section = TypeVar("_Section")
 

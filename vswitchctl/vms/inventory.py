@@ -39,7 +39,7 @@ from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.vms.import_lans import with_lans
 from vswitchctl.vms.import_topology import discover

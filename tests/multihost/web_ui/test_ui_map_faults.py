@@ -12,7 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.support.browser import save_screenshot, show
 from tests.support.lab.labs import Lab
 from tests.support.web_ui_map import drawn, show_path, wait_until_drawn
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 RECOVERY_TIMEOUT_MS = scaled(120) * 1000
 

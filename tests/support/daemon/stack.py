@@ -23,7 +23,7 @@ from tests.support.daemon.service_limits import confining
 from tests.support.diagnostics import noted_on_failure
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.processes.pidfile import wait_exit
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 # For `down --purge`, which has the daemon's loop and its apps take networks down.
 forked.IMPORTED += ["vswitchctl.daemon.main", *(app.module for app in entry_points(group="vswitchctl.apps"))]

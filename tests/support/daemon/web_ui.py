@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, Page
 
 from tests.support.browser import open_page, served_ui
 from tests.support.daemon.stack import Stack
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 def run_script(stack: Stack, script: str, prefix: Sequence[str] = ()) -> str:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from tests.support.differential.generator import HOST_ADDRESS, PORTS, Document
 from tests.support.differential.outside import ADDRESSES, OUTSIDE
 from tests.support.isolation.world import Namespace
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 _SOURCE_PORTS = range(32768, 61000)
 _QUIET_SECONDS = 0.08

@@ -31,7 +31,7 @@ from tests.support.waiting import PATIENCE
 from vswitchctl.diagnostics.verification.assertions.addresses import address_text
 from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
 from vswitchctl.diagnostics.verification.assertions.outcome import Example, Outcome
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load_text
 
 if TYPE_CHECKING:

@@ -37,7 +37,7 @@ from tests.support.isolation.world import MANAGEMENT_DEVICE, World
 from tests.support.switch.upcalls import Upcalls
 from tests.support.traffic.frames import BROADCAST
 from tests.support.waiting import PATIENCE
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MAX_BATCH_FRAMES = 100
 """A barrier follows each batch, so that the socket buffers of Open vSwitch do not overflow."""

@@ -10,7 +10,7 @@ from tests.support.alerts import samples
 from tests.support.lab.labs import Lab
 from tests.support.lab.problem_reports import ProblemReports, scrape
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPORT_TIMEOUT = scaled(10.0)
 """status, doctor and the metrics must each report a fault this many seconds after it began."""

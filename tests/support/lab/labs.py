@@ -19,7 +19,7 @@ from tests.support.switch.instances import unique
 from vswitchctl.lab.lab import API_SOCKET, LABS, labs
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.views import LabView
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 class Lab:

@@ -15,7 +15,7 @@ from tests.support.daemon import forked
 from tests.support.daemon.stack import Stack, machine
 from tests.support.diagnostics import noted_on_failure
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 HOSTS = ("hv1", "hv2", "hv3")
 

@@ -14,7 +14,7 @@ import yaml
 from tests.support import documents
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 ANSWERED, SILENCE = scaled(30.0), 1.5
 """Seconds to wait for what comes on a slow machine, too, and for what must not come."""

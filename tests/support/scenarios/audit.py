@@ -16,7 +16,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.traffic.pings import pings, until_addressed
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.drivers.netns import run_in_namespace
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SUBNET_AND_HOST = {"user": (1, 5), "intruder": (1, 6), "web": (1, 11), "app": (2, 12), "db": (2, 13)}
 TIERS = ("web", "app", "db")

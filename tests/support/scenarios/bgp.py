@@ -15,7 +15,7 @@ from tests.support.documents import block
 from tests.support.installed.sockets import accept, connect, listen
 from tests.support.scenarios.manual_networks import bgp_example
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SITE_CONFIGURATION = block("bird", "router id 10.255.0.3;")
 RACK_CONFIGURATION = block("bird", "router id 10.255.0.1;")

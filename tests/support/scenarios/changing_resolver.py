@@ -16,7 +16,7 @@ import dns.rrset
 
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 RESOLVER = "127.0.53.1"
 POOLS = {"A": ip_network("100.64.0.0/16"), "AAAA": ip_network("2001:db8:feed::/112")}

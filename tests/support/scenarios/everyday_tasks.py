@@ -18,7 +18,7 @@ from tests.support.browser_editor import button
 from tests.support.browser_forms import change_with_form, field, replaced, roll_back, submit_form
 from tests.support.installed.sockets import assert_echoes, connect, listen
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 OFFICE = """\
 # The network of the office.

@@ -16,7 +16,7 @@ from tests.support.installed.sockets import assert_echoes, listen, open_socket
 from tests.support.scenarios.outsiders import outsider
 from tests.support.waiting import until
 from vswitchctl.pipeline.client_shares import port_offset
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 TOPOLOGY = """
 name: balanced

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support.commands import run
 from tests.support.traffic.frames import socket_in
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 HOST, PROVIDER = "/proc/self/ns/net", "provider"
 HOST4, HOST6, HOST_MAC = "203.0.113.10", "2001:db8:1::2", "02:00:00:00:71:10"

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from tests.support.commands import inside
 from tests.support.traffic import frames
 from tests.support.waiting import PATIENCE
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FLOATING = {4: "10.1.0.100", 6: "fd00:1::100"}
 

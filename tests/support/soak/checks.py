@@ -12,7 +12,7 @@ from tests.support.soak.packets import check_packets, namespace_of
 from tests.support.soak.site import Site
 from tests.support.soak.sockets import tcp_servers
 from tests.support.waiting import until_no_problems
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FOLLOW_UP_TIMEOUT = scaled(25.0)
 """After the hosts have converged, their VMs, clean-up and health have this many seconds to follow."""

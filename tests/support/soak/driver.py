@@ -28,7 +28,7 @@ from tests.support.soak.site import Site
 from tests.support.soak.steps import Kind, Selection, deal, shuffled
 from tests.support.soak.writes import Write
 from vswitchctl.lab.lab import UNDERLAY
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SHORTEST_ROUND, LONGEST_ROUND = 10, 30
 """The number of operations between two checks. A long run checks less often, because checks cost most."""

@@ -12,7 +12,7 @@ from tests.support.soak.site import Site
 from tests.support.soak.steps import operation
 from tests.support.soak.writes import Outcome, Write, outcome_of
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 CONFIRM_SECONDS = 2
 WAIT_SECONDS = round(scaled(20))

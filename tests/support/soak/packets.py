@@ -20,7 +20,7 @@ from tests.support.soak.sockets import (
     sniffer,
 )
 from tests.support.waiting import until_no_problems
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(0.7)
 POLL_INTERVAL = 0.05

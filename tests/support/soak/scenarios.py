@@ -27,7 +27,7 @@ from tests.support.soak.steps import scenario
 from tests.support.soak.vms import create, take_over
 from tests.support.soak.writes import Write
 from tests.support.waiting import until, until_no_problems
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 GUEST_PORT = 7000
 GUEST_BROADCAST = "10.1.0.255"

@@ -25,7 +25,7 @@ from tests.support.soak.writes import Outcome, Write
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.lab.lab import LABS, UNDERLAY
 from vswitchctl.lab.machine import Machine
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 READ_TIMEOUT = scaled(2.0)
 MAX_REQUESTS = 100

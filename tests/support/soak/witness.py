@@ -15,7 +15,7 @@ from tests.support.soak.hosts import Host
 from tests.support.soak.journal import Journal
 from tests.support.soak.sockets import echo_replies, icmp_socket, listening_socket, open_socket, send_echo
 from tests.support.waiting import PATIENCE
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 INTERVAL = 0.05
 REPLY_TIMEOUT = scaled(1.0)

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from tests.support.commands import run
 from tests.support.traffic.tcp_path import TcpPath, close_from_server, tcp_path
 from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 EXCHANGES, CONNECTIONS = 200, 50
 

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.drivers.netns import enter
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(10.0)
 RETRY_INTERVAL = 0.5

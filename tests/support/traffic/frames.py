@@ -12,7 +12,7 @@ from ipaddress import IPv4Address, IPv6Address
 from pyroute2 import netns
 
 from tests.support.switch.upcalls import Upcalls
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 ALL_NODES, ALL_NODES_MAC = "ff02::1", "33:33:00:00:00:01"

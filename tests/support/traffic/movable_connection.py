@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPAIR, REPAIR_QUEUE, QUEUE_SEQ, REPAIR_OPTIONS, TIMESTAMP = 19, 20, 21, 22, 24
 """The socket options of Linux with which CRIU restores a connection (include/uapi/linux/tcp.h)."""

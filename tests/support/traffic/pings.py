@@ -6,7 +6,7 @@ import re
 
 from tests.support.commands import run
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 ON_THEIR_WAY = scaled(2.0)
 """Seconds that the last answers may take: those of a longer time are missing for good."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.drivers.netns import run_in_thread
 from vswitchctl.drivers.syscalls import setns
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PORT = 5201
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from tests.support.waiting import until
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PATIENCE = scaled(90.0)
 """Seconds that a guest may take for anything on a busy machine: it is emulated."""

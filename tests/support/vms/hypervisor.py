@@ -24,7 +24,7 @@ from tests.support.vms.console import Console
 from tests.support.vms.domain import Nic, domain, guest_files
 from vswitchctl.lab import libvirt
 from vswitchctl.lab.machine import Machine
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 COMMAND_SECONDS = scaled(120)
 

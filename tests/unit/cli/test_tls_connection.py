@@ -17,7 +17,7 @@ from tests.support.api.served_tls import host_files
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.common.remote import Remote
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 TIMEOUT = scaled(20.0)
 OK = b"HTTP/1.1 200 OK\r\n"

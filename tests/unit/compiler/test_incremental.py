@@ -22,7 +22,6 @@ from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.switch_ports import switch_ports
 from vswitchctl.errors import InternalError
 from vswitchctl.intent.allocation import allocate_meters, allocate_rules, allocate_tags, allocate_zones
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.qos import Storm
@@ -36,6 +35,7 @@ from vswitchctl.pipeline.app import Part, PartedApp, Parts, ReadingApp, load_app
 from vswitchctl.pipeline.cookies import cookie as cookie_of
 from vswitchctl.pipeline.cookies import resolve
 from vswitchctl.pipeline.tables import ARP_ND
+from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.load import load
 from vswitchctl.topology.validate import validate
 

@@ -11,8 +11,8 @@ import typer.main
 from tests.support.paths import ROOT
 from vswitchctl.cli.main import app
 from vswitchctl.config_file import CLIENT
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
 from vswitchctl.topology.schema import json_schema
 
 sys.path.append(str(ROOT / "scripts/manual"))

@@ -9,7 +9,7 @@ import pytest
 
 from vswitchctl.drivers.openflow.channel import Channel
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 def pause(channel: Channel, seconds: float) -> None:

@@ -7,7 +7,7 @@ import sys
 import httpx
 
 from tests.support.api.served_api import served_api
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 def test_an_open_event_stream_causes_no_traceback() -> None:

@@ -16,8 +16,8 @@ from vswitchctl.reconcile.feature_hooks import (
 )
 from vswitchctl.reconcile.host_setting import HostSetting
 from vswitchctl.recovery.service import Recovery
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
-from vswitchctl.worker import Worker
 
 
 def feature_subclasses(base: type) -> set[type]:

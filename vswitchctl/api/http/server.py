@@ -30,7 +30,7 @@ from vswitchctl.api.http.tls import TlsFiles, bind_tcp
 from vswitchctl.api.http.unix_socket import bind_socket, identity, locked, unix_peer
 from vswitchctl.api.problems import problem_of, problem_response
 from vswitchctl.errors import RetryableError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 
 class CutShort:

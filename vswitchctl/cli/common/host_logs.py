@@ -29,7 +29,7 @@ from vswitchctl.model.views.events import EventView
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.objects import InterfaceView
 from vswitchctl.model.views.tokens import CallerView
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 CONNECTED_HOST: Final = "."
 

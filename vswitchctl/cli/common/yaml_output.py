@@ -7,7 +7,7 @@ import re
 import yaml
 from pydantic_core import to_jsonable_python
 
-from vswitchctl.control_characters import needs_escaping
+from vswitchctl.text.control_characters import needs_escaping
 
 
 class _Dumper(yaml.SafeDumper):

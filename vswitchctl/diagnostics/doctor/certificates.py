@@ -8,7 +8,7 @@ from functools import partial
 
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 SECONDS_PER_DAY = 86400
 

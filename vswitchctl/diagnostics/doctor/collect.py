@@ -56,8 +56,8 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.reconcile.flow_dry_run import refused_flows
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX, Settings
-from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 from vswitchctl.topology.queries.tunnel_peers import peer_ping_sizes
 

@@ -10,7 +10,7 @@ from functools import partial
 
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 _finding = partial(FindingView, area="foreign", level="warning")
 

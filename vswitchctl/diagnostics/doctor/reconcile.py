@@ -10,7 +10,7 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import processes_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
-from vswitchctl.worker import failing_tasks
+from vswitchctl.runtime.worker import failing_tasks
 
 
 def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:

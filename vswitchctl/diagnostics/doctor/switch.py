@@ -9,7 +9,7 @@ from functools import partial
 
 from vswitchctl.model.state.host_facts import HostFacts, SwitchFacts
 from vswitchctl.model.views.doctor import Area, FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 MIN_OVS_VERSION = (3, 1)
 """This is the oldest version of Open vSwitch that vswitchctl supports."""

@@ -13,7 +13,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.host_facts import BridgeFact, MirrorFact, SwitchFacts
 from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(3.0)
 """The timeout in seconds for a reply from Open vSwitch. It is short because a user is waiting."""

@@ -19,12 +19,12 @@ from vswitchctl.diagnostics.flows.query import (
     with_zero_counters,
 )
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.memo import same
 from vswitchctl.model.flow import CountedFlow, FlowKey
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.memo import same
 
 _NO_DRIFT: Drift = ""
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.model.views.health import FOREIGN_FLOWS, Health, HealthView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 
 def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[HealthView]:

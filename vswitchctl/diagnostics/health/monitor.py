@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.views.health import Health, HealthView, host_cause, switch_cause
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROBE_TIMEOUT: Final = scaled(1.0)
 """A health check repeats its probe packets for up to this many seconds until they get a reply."""

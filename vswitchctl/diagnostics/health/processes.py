@@ -19,9 +19,9 @@ from vswitchctl.model.views.health import (
     processes_cause,
     switch_cause,
 )
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import failing_tasks
 from vswitchctl.settings import Settings
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import failing_tasks
 
 SWITCH_TIMEOUT: Final = scaled(2.5)
 """ovs-vswitchd counts as stopped if it does not reply within this many seconds."""

@@ -31,13 +31,13 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
-from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import Latest
+from vswitchctl.runtime.time_scale import scaled
 
 START_TIMEOUT: Final = scaled(5.0)
 """An interface is not reported as faulty for this many seconds after its VM starts, resumes or migrates."""

@@ -12,8 +12,8 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import RetryableError
 from vswitchctl.model.views.events import NewEvent
 from vswitchctl.reconcile.passes import Watcher
-from vswitchctl.time_scale import scaled
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any
 
-from vswitchctl.fair_queue import FairQueue
 from vswitchctl.model.views.events import EventFilter, EventKind, EventView, NewEvent
+from vswitchctl.runtime.fair_queue import FairQueue
 
 MAX_EVENTS = 10_000
 """The journal holds at most this many events (about 10 MB), and discards the oldest events first."""

@@ -15,7 +15,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView, ReadHealth
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 HEALTH_TIMEOUT: Final = scaled(5.0)
 """A host that does not report its health within this many seconds counts as down."""

@@ -21,7 +21,7 @@ from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.topology import Topology
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SILENCE_TIMEOUT = 1.0
 """The probe waits this many seconds to confirm that a forbidden packet does not arrive.

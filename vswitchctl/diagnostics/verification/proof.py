@@ -70,8 +70,8 @@ from vswitchctl.model.views.verify import (
     VerifyRequest,
     VerifyView,
 )
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.traffic_classes import Traffic, Way, list_traffic_classes, with_other_ways

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.health.foreign_flows import foreign_flow_remedy
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import AssumptionView, UnknownView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 
 def find_unknowns(bridge: BridgeView) -> Iterator[UnknownView]:

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Sequence
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import ENDED, Connection, Ends, Translated, protocol_number
 from vswitchctl.pipeline.layout import Part, Var, number
+from vswitchctl.runtime.memo import function_cache
 
 Columns = dict[str, Sequence[int]]
 

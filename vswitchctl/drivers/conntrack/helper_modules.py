@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from vswitchctl.model.document.nat import HELPERS
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MODPROBE_TIMEOUT = scaled(10)
 

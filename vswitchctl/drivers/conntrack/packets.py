@@ -27,11 +27,11 @@ from vswitchctl.drivers.conntrack.bulk_packing import (
     slot,
     tuple_columns,
 )
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import CARRIED, Connection
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, nat, set_field, size
 from vswitchctl.pipeline.layout import Layout, Part, Var
+from vswitchctl.runtime.memo import function_cache
 
 BOTH_NAT = "because the connection uses both source NAT and destination NAT"
 

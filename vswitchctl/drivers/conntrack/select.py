@@ -14,9 +14,9 @@ from typing import Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.compiler.gc_pause import without_collecting
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
+from vswitchctl.runtime.memo import function_cache
 
 _CLOSED_STATES = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
 """The TCP states that count as closed. The names come from Open vSwitch's ct_dpif_tcp_state."""

@@ -29,7 +29,7 @@ from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pi
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.dns_rules import NameRules
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 DIRECTORY: Final = Path("/run/vswitchctl-dhcp")
 """This directory has a subdirectory for each dnsmasq instance, named after the instance's namespace."""

@@ -16,7 +16,7 @@ from vswitchctl.drivers.dnsmasq.name_flows import Expiries, NameFlows
 from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, ClosedAddresses, Lookup, NameRules
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FLOW_TIMEOUT: Final = scaled(1.0)
 """A reply waits at most this many seconds for its flows, so that names resolve even if the switch hangs."""

@@ -13,7 +13,7 @@ import dns.rcode
 from vswitchctl.drivers.dnsmasq.dns_answers import read_answers
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 TIMEOUT: Final = scaled(8.0)
 

@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.distribution import NFTABLES, install_remedy, locate_program
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, has_table, read_generation
 from vswitchctl.errors import ApplyError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 NAME: Final = "vswitchctl-exit"
 TIMEOUT: Final = scaled(30.0)

@@ -28,7 +28,7 @@ from vswitchctl.drivers.libvirt.network_reader import NetworkReader
 from vswitchctl.drivers.libvirt.reader_pool import ReaderPool
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.libvirt.local_vm_state import SHARED_POOLS, Pools
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

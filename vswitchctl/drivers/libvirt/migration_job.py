@@ -12,7 +12,7 @@ import libvirt
 from vswitchctl.drivers.libvirt.migration_ports import firewall_remedy
 from vswitchctl.errors import Aborted, Unreachable, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROGRESS_SECONDS: Final = 0.25
 """The migration's progress is polled at this interval in seconds, because libvirt has no progress event."""

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from vswitchctl.drivers.libvirt.listening import PORTS
 from vswitchctl.drivers.port_probe import Socket, probe_port
 from vswitchctl.errors import UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROBE_TIMEOUT: Final = scaled(4.0)
 """Linux sends at least three SYN segments within these seconds."""

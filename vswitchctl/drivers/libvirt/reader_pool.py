@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
 from typing import Final, Generic, TypeVar
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 T = TypeVar("T")
 

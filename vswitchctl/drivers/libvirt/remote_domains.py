@@ -12,7 +12,7 @@ import libvirt
 from vswitchctl.drivers.libvirt.listening import PORTS, transport
 from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 CONNECT_TIMEOUT: Final = scaled(1.2)
 

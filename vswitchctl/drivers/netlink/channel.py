@@ -14,7 +14,7 @@ from vswitchctl.drivers.netlink.message import NLMSG_DONE, NLMSG_ERROR, dump
 from vswitchctl.drivers.netlink.parse import messages, parse_error
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SOL_NETLINK = 270
 NETLINK_CAP_ACK = 10

@@ -45,8 +45,8 @@ from vswitchctl.drivers.netlink.message import (
     TC_H_INGRESS,
     UNFINISHED,
 )
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
+from vswitchctl.runtime.memo import function_cache
 
 CREATED_KINDS = ("veth", "bridge")
 """The driver creates devices of these kinds."""

@@ -26,7 +26,6 @@ from vswitchctl.drivers.netlink.parse import (
 )
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.errors import ApplyError
-from vswitchctl.memo import function_cache
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import (
     ROOT,
@@ -43,6 +42,7 @@ from vswitchctl.model.state.resources import (
     VethEnd,
     VethSpec,
 )
+from vswitchctl.runtime.memo import function_cache
 
 
 def read_contents(channel: Channel, namespace: str) -> Contents:

@@ -27,7 +27,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOCAL_ROUTE_TIMEOUT = scaled(1.0)
 """The driver waits this many seconds for the kernel to add the local route of a new address.

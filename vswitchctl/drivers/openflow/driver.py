@@ -54,7 +54,7 @@ from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
 """The maximum number of seconds that a request waits for the OpenFlow connection to open."""

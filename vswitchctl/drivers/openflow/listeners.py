@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 CONNECT_TIMEOUT: Final = scaled(5.0)
 """The timeout in seconds for opening a TCP connection, and separately for the TLS handshake."""

@@ -14,9 +14,9 @@ from struct import Struct
 from threading import Lock
 from typing import Any
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, MASK
+from vswitchctl.runtime.memo import function_cache
 
 _STATS_HEAD = 48
 """The number of bytes that precede the match in an ofp_flow_stats structure."""

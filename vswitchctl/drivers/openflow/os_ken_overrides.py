@@ -23,7 +23,7 @@ from collections.abc import Callable
 from struct import pack
 from typing import Any, Protocol
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 # Make os-ken use native threads instead of eventlet. Set this before importing os-ken.
 os.environ["OSKEN_HUB_TYPE"] = "native"

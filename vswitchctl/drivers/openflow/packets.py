@@ -20,12 +20,12 @@ from os_ken.ofproto import ofproto_v1_4 as ofp
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.arp_limit import ArpLimit
 from vswitchctl.drivers.openflow.wire import BUFFER_BYTES, HEADER, MessageType, message, set_meter
-from vswitchctl.fair_queue import FairQueue
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import NICIRA
 from vswitchctl.pipeline.fields import BY_HEADER, HAS_MASK
 from vswitchctl.pipeline.punt import OFPP_CONTROLLER, SHARED, Opcode, PacketIn, PacketOut, opcode_of
 from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
+from vswitchctl.runtime.fair_queue import FairQueue
 
 LOG = logging.getLogger(__name__)
 

@@ -30,9 +30,9 @@ from vswitchctl.drivers.openflow.wire import (
     bundle_control,
 )
 from vswitchctl.errors import ApplyError
-from vswitchctl.memo import function_cache
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
+from vswitchctl.runtime.memo import function_cache
 
 _ADD = 0
 _DELETE_STRICT = 4

@@ -27,7 +27,7 @@ from vswitchctl.drivers.openflow.os_ken_overrides import (
     Listener,
     SwitchDatapath,
 )
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

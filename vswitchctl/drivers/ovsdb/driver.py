@@ -33,12 +33,12 @@ from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsdb.zone_timeouts import ZoneTimeouts
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable
-from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.resources import ObservedOvs, PortKey, PortQueue
+from vswitchctl.runtime.memo import Latest, Steady
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX
-from vswitchctl.time_scale import scaled
 
 Progress = Callable[[int], None]
 """A progress callback receives the number of changes completed since its previous call."""

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
 from vswitchctl.errors import Unreachable
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(10.0)
 """A query fails if the server does not reply within this many seconds."""

@@ -18,8 +18,8 @@ from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA, idl_schema
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX, answers
-from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

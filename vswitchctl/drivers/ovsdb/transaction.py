@@ -18,7 +18,7 @@ from ovsdbapp.exceptions import TimeoutException
 
 from vswitchctl.drivers.ovsdb.client import Client
 from vswitchctl.errors import ApplyError, VswitchctlError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MAX_SERVERS_TRIED: Final = 3
 """The number of servers that can be tried within a transaction's timeout.

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from vswitchctl.model.state.resources import OvsPortSpec, TunnelSpec
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 _BFD_MS: Final = f"{scaled(300):.0f}"
 BFD: Final = {"enable": "true", "min_rx": _BFD_MS, "min_tx": _BFD_MS}

@@ -24,7 +24,7 @@ from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import Identity, read_columns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MARK: Final = "vswitchctl-timeouts"
 """This key in external_ids identifies the rows that vswitchctl created for conntrack timeouts.

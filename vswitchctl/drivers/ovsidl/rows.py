@@ -19,7 +19,7 @@ from ovs.db.data import Atom, Datum
 from ovs.db.types import BooleanType, IntegerType, StringType, UuidType
 
 from vswitchctl.drivers.ovsidl.uuid_set import UuidSet
-from vswitchctl.memo import function_cache
+from vswitchctl.runtime.memo import function_cache
 
 LOG = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call_many
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.pki.private_file import write_private
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(60.0)
 """The timeout in seconds for a reply. ovsdb-server needs several seconds for a database of 100 MB."""

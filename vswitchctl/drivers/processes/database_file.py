@@ -11,8 +11,8 @@ from typing import Final
 
 from vswitchctl.distribution import OPEN_VSWITCH, install_remedy, locate_program
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import make_private
-from vswitchctl.time_scale import scaled
 
 TOOL_TIMEOUT: Final = scaled(120.0)
 

@@ -29,8 +29,8 @@ from vswitchctl.drivers.processes.pidfile import end_process, read_pid, wait_exi
 from vswitchctl.drivers.processes.supervisor import Process, Servers
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.pki.directory import TEXT_KEY_FILE, Directory
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX, Settings, answers, make_private
-from vswitchctl.time_scale import scaled
 
 __all__ = ["Embedded", "end_process", "read_pid", "system_ovs_running"]
 

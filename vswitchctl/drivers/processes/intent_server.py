@@ -34,8 +34,8 @@ from vswitchctl.drivers.processes.server_versions import (
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.pki.directory import Directory
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import PREFIX, UNIX, Settings
-from vswitchctl.time_scale import scaled
 
 GRACE_TIMEOUT: Final = scaled(5.0)
 """The client waits this many seconds beyond a server-side timeout, to receive the server's reply."""

@@ -13,8 +13,8 @@ from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import answers
-from vswitchctl.time_scale import scaled
 
 START_TIMEOUT: Final = scaled(180.0)
 """A daemon must become ready and detach within this many seconds.

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.syscalls import pidfd_open, pidfd_send_signal
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 SIGTERM_TIMEOUT: Final = scaled(10.0)
 """A process gets this many seconds to exit after SIGTERM, before it receives SIGKILL."""

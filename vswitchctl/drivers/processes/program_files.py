@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.memo import function_cache
 from vswitchctl.pki.private_file import write_private
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import function_cache
+from vswitchctl.runtime.time_scale import scaled
 
 QUERY_TIMEOUT: Final = scaled(30.0)
 

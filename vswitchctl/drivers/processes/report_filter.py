@@ -25,7 +25,6 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from vswitchctl import logs
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.report_rules import (
     PERMISSION_ERROR,
@@ -36,7 +35,8 @@ from vswitchctl.drivers.processes.report_rules import (
     is_read_only,
 )
 from vswitchctl.drivers.syscalls import pidfd_open
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime import logs
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger("vswitchctl.report_filter")
 

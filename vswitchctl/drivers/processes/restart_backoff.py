@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 STEADY_SECONDS: Final = scaled(60.0)
 """If a process exits after running for at least this many seconds, it is restarted without a delay."""

@@ -13,12 +13,12 @@ import sys
 from contextlib import ExitStack, closing
 from typing import Final
 
-from vswitchctl import logs
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.ovs_daemon import START_TIMEOUT
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
+from vswitchctl.runtime import logs
 from vswitchctl.settings import Settings
 
 PROGRAM: Final = "vswitchctl.drivers.processes.supervisor_process"

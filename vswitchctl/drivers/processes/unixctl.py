@@ -12,7 +12,7 @@ from pathlib import Path
 
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call_many
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(30.0)
 """The timeout for a reply from ovs-vswitchd, in seconds.

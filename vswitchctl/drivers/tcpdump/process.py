@@ -19,7 +19,7 @@ from typing import IO, Final, NamedTuple, cast
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter
 from vswitchctl.drivers.tcpdump.program import extract_error, find_tcpdump
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 KILL_TIMEOUT: Final = scaled(5.0)
 """tcpdump is killed if it still runs this many seconds after SIGTERM."""

@@ -11,7 +11,7 @@ from typing import IO, Final, cast
 
 from vswitchctl.distribution import TCPDUMP, install_remedy, locate_program
 from vswitchctl.errors import UserError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 FILTER_TIMEOUT: Final = scaled(10.0)
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from os_ken.lib.packet import arp, ethernet, icmpv6, in_proto, ipv6, packet, vlan
 from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IPV6
 
-from vswitchctl.memo import function_cache
+from vswitchctl.runtime.memo import function_cache
 
 PROBE_MAC: Final = "02:76:73:68:6c:74"
 """The source MAC address of all probes, a locally administered address that spells 'vshlt' in ASCII."""

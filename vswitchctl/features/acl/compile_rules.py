@@ -8,7 +8,6 @@ from typing import NamedTuple, cast
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.compiler.port_masks import port_masks
-from vswitchctl.memo import same
 from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.dns_rules import name_number
@@ -24,6 +23,7 @@ from vswitchctl.model.switch import (
 )
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
+from vswitchctl.runtime.memo import same
 from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
 from vswitchctl.topology.queries.vm_references import peer_ends
 

@@ -15,7 +15,6 @@ from typing import Any
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.holders import NO_HOLDER, Holder, InstalledHolders
@@ -27,6 +26,7 @@ from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.pipeline.registers import ZONE
+from vswitchctl.runtime.memo import Latest
 from vswitchctl.topology.queries.number_holders import HostZones
 
 LOG = logging.getLogger(__name__)

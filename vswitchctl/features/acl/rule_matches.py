@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from operator import itemgetter
 from typing import Final
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
 from vswitchctl.topology.queries.traffic_classes import spans
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_members

@@ -8,7 +8,7 @@ from functools import partial
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 _finding = partial(FindingView, area="switch", check="bonds")
 

@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 """A bond member has this many seconds to find its LACP partner. IEEE 802.1AX's short timeout is 3 s."""

@@ -20,7 +20,6 @@ from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.conntrack.outdated_translations import changed_translations
-from vswitchctl.logs import about
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
@@ -29,17 +28,18 @@ from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.worker import Worker
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.acl_verdicts import Acls, Prefixes, Rulings, is_link_local, parse_ip_address
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import zone_claims
 from vswitchctl.topology.queries.traffic_classes import Traffic
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_members
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -11,10 +11,10 @@ from typing import Final
 from vswitchctl.drivers.conntrack import kernel_usage
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.features.conntrack.quotas import TENANT_DIVISOR, calculate_zone_limits, group_by_tenant
-from vswitchctl.logs import about
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.holders import Holder
+from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
 

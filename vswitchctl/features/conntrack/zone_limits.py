@@ -10,12 +10,12 @@ from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import StandingLimits, create_sharing
-from vswitchctl.logs import about
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.number_holders import ZoneClaims, zone_claims
 
 LOG = logging.getLogger(__name__)

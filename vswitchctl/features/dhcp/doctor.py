@@ -10,7 +10,7 @@ from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, list_instances
 from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.loading.marked_data import entity_of, path_text
 
 _finding = partial(FindingView, area="daemon", check="DHCP and DNS")

@@ -21,7 +21,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 """The health check waits this many seconds for a reply, which is long enough for a restart of dnsmasq."""

@@ -14,7 +14,7 @@ from vswitchctl.model.state.host_quota import MAX_PUBLISHED_ADDRESSES
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.dns_names import names_by_acl
 
 Addresses = tuple[str, ...]

@@ -26,7 +26,7 @@ from vswitchctl.reconcile.announcer import (
     Frames,
 )
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""

@@ -17,7 +17,7 @@ from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
 """The seconds to wait for a failover peer's heartbeats before reporting the peer as lost.

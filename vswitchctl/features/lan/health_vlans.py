@@ -19,7 +19,7 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.infrastructure import infrastructure

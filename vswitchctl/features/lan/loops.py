@@ -21,7 +21,7 @@ from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROBE_INTERVAL: Final = scaled(10.0)
 """Seconds between two probes of an uplink, as long as there are signs of a loop."""

@@ -20,7 +20,7 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import PartView
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 READINESS_TIMEOUT: Final = scaled(0.8)
 

@@ -16,9 +16,9 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.graph.paths import wires
-from vswitchctl.worker import Worker
 
 RECHECK_INTERVAL: Final = scaled(3.0)
 """The seconds between two attempts to contact the stopped daemon of a standby host."""

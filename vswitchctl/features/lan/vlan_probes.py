@@ -15,7 +15,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 ROUND_INTERVAL: Final = scaled(0.05)
 MAX_PROBES_PER_ROUND: Final = 40

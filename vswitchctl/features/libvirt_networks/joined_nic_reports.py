@@ -11,7 +11,6 @@ from vswitchctl.features.libvirt_networks.network_state import (
 )
 from vswitchctl.features.libvirt_networks.nic_locations import NicLocation, NicLocator, NicRecords
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.memo import Latest, same
 from vswitchctl.model.entity_id import Section, interface_id
 from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.intent import Intent
@@ -22,9 +21,10 @@ from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import Latest, same
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
-from vswitchctl.memo import function_cache
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 

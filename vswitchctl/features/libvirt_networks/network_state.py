@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.errors import Conflict
-from vswitchctl.memo import function_cache
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.joined_nics import (
@@ -16,6 +15,7 @@ from vswitchctl.model.state.joined_nics import (
 )
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.joined_nics import OTHER_TENANT_MESSAGE
 
 

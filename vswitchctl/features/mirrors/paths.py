@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Bridge, Interface, Topology
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.mtu import find_tunnel_mtu
 from vswitchctl.topology.graph.paths import Hop, LinkIndex, compute_paths, network_shape, pair

@@ -15,7 +15,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 EXHAUSTION_TIMEOUT = scaled(60.0)
 """A router is reported as out of NAT ports for this many seconds after its last dropped packet.

@@ -28,7 +28,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)
 """A dropped connection counts as recent for this many seconds.

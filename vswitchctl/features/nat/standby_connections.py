@@ -28,17 +28,17 @@ from vswitchctl.features.lan.shared_routers import (
     find_source_host,
     shared_routers,
 )
-from vswitchctl.logs import about
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import holder_of
-from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -25,7 +25,6 @@ from vswitchctl.features.routing.moved_addresses import (
     holders,
 )
 from vswitchctl.features.routing.outer_addresses import Placement, placements
-from vswitchctl.memo import same
 from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Uplink
@@ -38,6 +37,7 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.memo import same
 from vswitchctl.topology.queries.infrastructure import infrastructure_links
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 

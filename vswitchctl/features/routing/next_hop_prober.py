@@ -14,7 +14,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.flow import FlowKey, cookie
 from vswitchctl.model.switch import NextHopProbe
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROBE_INTERVAL: Final = PROBE_TIMEOUT / 4
 POLL_INTERVAL: Final = scaled(0.05)

@@ -18,7 +18,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 from vswitchctl.topology.queries.tunnel_peers import tunnel_peers
 

@@ -34,7 +34,7 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import tunnel_overhead
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 from vswitchctl.topology.queries.infrastructure import infrastructure

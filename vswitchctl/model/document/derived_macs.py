@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 
-from vswitchctl.memo import function_cache
+from vswitchctl.runtime.memo import function_cache
 
 DERIVED = "02:"
 """The first byte of all generated MAC addresses.

@@ -6,7 +6,7 @@ import hashlib
 import re
 from typing import Final
 
-from vswitchctl.memo import function_cache
+from vswitchctl.runtime.memo import function_cache
 
 IFNAME_MAX: Final = 15
 """The maximum length of a Linux device name (IFNAMSIZ - 1 in linux/if.h)."""

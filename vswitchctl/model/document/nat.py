@@ -8,12 +8,12 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.address_ranges import address_range, bounds
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
 from vswitchctl.model.document.value_types import names_joined_vm
+from vswitchctl.runtime.memo import function_cache
 
 MAX_POOL = 256
 """The maximum number of addresses in a NAT pool.

@@ -7,8 +7,8 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, Field
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
+from vswitchctl.runtime.memo import function_cache
 
 
 @function_cache(maxsize=65536)

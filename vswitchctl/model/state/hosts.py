@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 TENANT_HEADER: Final = "Vswitchctl-Tenant"
 """The HTTP header that restricts a request between hosts to one tenant.

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.bond import BondState
@@ -23,6 +22,7 @@ from vswitchctl.model.state.owner import Owner as Owner  # noqa: PLC0414
 from vswitchctl.model.state.queue import QueuesSpec
 from vswitchctl.model.state.sflow import SflowSpec
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
+from vswitchctl.runtime.memo import function_cache
 
 if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe

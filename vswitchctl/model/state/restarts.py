@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 RESTART_THRESHOLD: Final = 3
 """A process is reported as faulty if it is restarted this many times within `RESTART_WINDOW_SECONDS`."""

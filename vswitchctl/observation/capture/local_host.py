@@ -12,7 +12,7 @@ from vswitchctl.model.views.capture import CaptureRequest
 from vswitchctl.observation.capture.stream import CaptureStream
 from vswitchctl.observation.capture.target import Target
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 START_TIMEOUT: Final = scaled(5.0)
 """The reconcile loop waits at most this many seconds for tcpdump before it connects a new device."""

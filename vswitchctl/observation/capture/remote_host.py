@@ -21,7 +21,7 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
 from vswitchctl.observation.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 from vswitchctl.planning.older_hosts import hosts_before
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(20.0)
 """A host that sends no update for this many seconds counts as lost."""

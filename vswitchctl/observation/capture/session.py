@@ -17,7 +17,7 @@ from vswitchctl.observation.capture.remote_host import RemoteCapture
 from vswitchctl.observation.capture.stream import CaptureStream
 from vswitchctl.observation.capture.target import Target, find_target
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 MAX_DESTINATIONS: Final = 64
 """A capture waits for the endpoint on at most this many hosts. Each host needs a thread and a connection."""

@@ -23,7 +23,7 @@ from vswitchctl.reconcile.protocol import IntentStore, Ovs
 from vswitchctl.reconcile.remote.switch_list_file import BridgesByTopology
 from vswitchctl.reconcile.remote.switches import NoKernel, ReadOnlyIntentStore
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(2.0)
 """The maximum number of seconds that a query waits for a busy connection to a remote switch."""

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Protocol
 
-from vswitchctl.memo import same
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.changes import Change, Failure
@@ -34,7 +33,8 @@ from vswitchctl.reconcile.remote.merged_passes import (
     restrict_to_declared,
 )
 from vswitchctl.reconcile.remote.switch_list_file import BridgesByTopology, KnownSwitches
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from ipaddress import ip_network
 from itertools import accumulate
 from typing import NamedTuple
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document.address_ranges import bounds
+from vswitchctl.runtime.memo import function_cache
 
 
 class Span(NamedTuple):

@@ -6,9 +6,9 @@ import ipaddress
 from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.document.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.graph.mtu import network_mtus

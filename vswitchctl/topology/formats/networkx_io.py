@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from vswitchctl.control_characters import escape_document, needs_escaping
 from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.text.control_characters import escape_document, needs_escaping
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import ORDER

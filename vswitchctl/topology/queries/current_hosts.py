@@ -13,7 +13,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, cast
 
-from vswitchctl.memo import Latest
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.placement import placement
@@ -34,6 +33,7 @@ from vswitchctl.model.topology import (
     may_move,
     split_end,
 )
+from vswitchctl.runtime.memo import Latest
 from vswitchctl.topology.graph.partitions import Partitions
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.object_reuse import SectionReuse

@@ -16,7 +16,6 @@ from ipaddress import (
     ip_network,
 )
 
-from vswitchctl.memo import function_cache
 from vswitchctl.model.derived import derived
 from vswitchctl.model.topology import (
     Interface,
@@ -27,6 +26,7 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
 )
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 
 AnyAddress = IPv4Address | IPv6Address

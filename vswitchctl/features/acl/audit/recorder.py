@@ -28,9 +28,9 @@ from vswitchctl.pipeline.cookies import is_learned
 from vswitchctl.pipeline.tables import AUDIT_RECORD
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.topology.queries.vm_references import JoinedInterface
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -18,7 +18,6 @@ from vswitchctl.features.nat.health_checks.results import (
     load_failures,
     save_failures,
 )
-from vswitchctl.logs import about
 from vswitchctl.model.entity_id import EntityId
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
@@ -26,7 +25,8 @@ from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import FAILED_PROBES, SubmittedFacts
-from vswitchctl.worker import Worker
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from typing import Final
 
 import h11
 
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 PROBE_TIMEOUT: Final = scaled(1.5)
 """The seconds in which a target must reply. TCP resends a lost SYN after one second (RFC 6298)."""

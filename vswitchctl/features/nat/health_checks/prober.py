@@ -17,7 +17,7 @@ from vswitchctl.features.nat.health_checks.probe import PROBE_TIMEOUT, probe_tar
 from vswitchctl.features.nat.health_checks.results import ProbeResult
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 from vswitchctl.model.views.health import Health
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

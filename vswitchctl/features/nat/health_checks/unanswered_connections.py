@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.features.nat.health_checks.targets import CheckedTarget, find_checked_targets
-from vswitchctl.logs import about
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Stored
@@ -23,12 +22,13 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.plurals import counted
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
+from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.nat import forward_address
-from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 

@@ -7,12 +7,9 @@ import logging
 import os
 import syslog
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, Literal, TextIO
+from typing import Final, Literal, TextIO
 
-from vswitchctl.control_characters import escape_line
-
-if TYPE_CHECKING:
-    from vswitchctl.model.state.resources import Owner
+from vswitchctl.text.control_characters import escape_line
 
 ABOUT: Final = ("topology", "entity", "bridge", "operation")
 """A log call can pass these keys in `extra=` to name the objects that the message concerns."""
@@ -75,9 +72,10 @@ def _is_stderr_the_journal() -> bool:
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
-def about(owner: Owner) -> dict[str, str]:
+def about(owner: tuple[str, str]) -> dict[str, str]:
     """Return the `extra=` fields that name the topology and the object that a log message is about."""
-    return {"topology": owner.topology, "entity": owner.entity}
+    topology, entity = owner
+    return {"topology": topology, "entity": entity}
 
 
 def set_up(level: str, form: Literal["text", "json"]) -> None:

@@ -9,7 +9,7 @@ import sys
 from typing import Any, TypeGuard
 
 from tests.support.paths import ROOT
-from vswitchctl.logs import JsonLines
+from vswitchctl.runtime.logs import JsonLines
 
 
 def line(message: str, *arguments: object, extra: dict[str, Any] | None = None, error: bool = False) -> Any:

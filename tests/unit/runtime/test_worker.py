@@ -17,7 +17,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
-from vswitchctl.worker import REPORTED_FAILURES, Worker, failing_tasks
+from vswitchctl.runtime.worker import REPORTED_FAILURES, Worker, failing_tasks
 
 
 @pytest.mark.parametrize("error", [Unreachable("it is silent"), KeyError("a topology that has just gone")])
@@ -63,8 +63,8 @@ class Task:
 
 @pytest.fixture
 def task(monkeypatch: pytest.MonkeyPatch) -> Iterator[Task]:
-    monkeypatch.setattr("vswitchctl.worker.RETRY_SECONDS", 0.0)
-    monkeypatch.setattr("vswitchctl.worker.DEFECT_SECONDS", 0.0)
+    monkeypatch.setattr("vswitchctl.runtime.worker.RETRY_SECONDS", 0.0)
+    monkeypatch.setattr("vswitchctl.runtime.worker.DEFECT_SECONDS", 0.0)
     task = Task()
     task.worker.start()
     task.runs.get(timeout=10)
@@ -97,7 +97,7 @@ def test_status_and_doctor_name_a_crashing_task_until_it_succeeds(task: Task) ->
 def test_an_expected_error_is_reported_only_if_it_lasts(task: Task, monkeypatch: pytest.MonkeyPatch) -> None:
     task.end_runs(Unreachable("it is silent"), 2 * REPORTED_FAILURES)
     assert not failing_tasks()
-    monkeypatch.setattr("vswitchctl.worker.TOLERATED_SECONDS", 0.0)
+    monkeypatch.setattr("vswitchctl.runtime.worker.TOLERATED_SECONDS", 0.0)
     task.end_runs(Unreachable("it is silent"))
     assert failing_tasks() == ["the background task 'tests' keeps failing: it is silent"]
 

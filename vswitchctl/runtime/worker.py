@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.time_scale import scaled
+from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 

@@ -123,7 +123,7 @@ def test_a_description_in_a_drawing_is_escaped(cli: CommandLine, picture: str) -
 def test_the_log_has_no_control_characters_and_no_forged_records(form: str) -> None:
     program = f"""if True:
         import logging
-        from vswitchctl import logs
+        from vswitchctl.runtime import logs
         logs.set_up("INFO", {form!r})
         try:
             raise ValueError({HOSTILE!a})

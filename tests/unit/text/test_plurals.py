@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.plurals import counted
+from vswitchctl.text.plurals import counted
 
 
 @pytest.mark.parametrize(

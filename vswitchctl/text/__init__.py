@@ -1,0 +1,1 @@
+"""Prepare text for messages, command output and logs."""
