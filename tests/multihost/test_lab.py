@@ -26,7 +26,7 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
 from vswitchctl.lab.boot import EMPTY_DIRECTORIES
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.topology import split_end
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.load import load
 
 HOSTS = ("hv1", "hv2", "hv3")
@@ -88,7 +88,7 @@ def test_each_address_is_that_of_the_own_tenant_s_end(lab: Lab) -> None:
     owner = {(one.network, ip_interface(one.ip[0]).ip): end for end, one in ends.items()}
     expected, found = {}, {}
     for end, interface in ends.items():
-        node = split_end(end)[0]
+        node = split_end(end).node
         for address in addresses - {ip_interface(interface.ip[0]).ip}:
             to = owner.get((interface.network, address))
             expected[end, address] = None if to is None else topology.endpoint_mac(to)

@@ -25,7 +25,8 @@ from tests.support.traffic.pings import unanswered
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.features.lan.failover_order import lan_gateways
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load, load_text
@@ -110,7 +111,7 @@ def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lan]:
 
 def matrix(lan: Lan) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
     """(node, address) of pairs that reach each other, by the file and by pings."""
-    ends = {split_end(end)[0]: interface for end, interface in lan.topology.endpoints().items()}
+    ends = {split_end(end).node: interface for end, interface in lan.topology.endpoints().items()}
     expected = {
         (a, str(ip_interface(text).ip))
         for a, b in permutations(ends, 2)
@@ -134,7 +135,7 @@ def matrix(lan: Lan) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
 
 def heard(lan: Lan, count: int = 3) -> dict[str, Counter[str]]:
     """Node -> how often each broadcast of the others arrived, with all of them sending."""
-    ends = {split_end(end)[0]: interface.network for end, interface in lan.topology.endpoints().items()}
+    ends = {split_end(end).node: interface.network for end, interface in lan.topology.endpoints().items()}
     sizes = Counter(ends.values())
     running = {}
     for node, network in ends.items():

@@ -27,7 +27,7 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.features.routing.views import router_views
 from vswitchctl.model.document.device_names import service_end
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.acls import AclLogLine
@@ -382,7 +382,7 @@ class TenantScope:
         hops_visible = all(
             not hop.entity
             or hop.entity in entities
-            or entity_name(hop.entity).startswith(SHARED_ENTITY_PREFIXES)
+            or split_entity(hop.entity).name.startswith(SHARED_ENTITY_PREFIXES)
             for hop in way.hops
         )
         return hops_visible and endpoints | uplinks >= set(way.reached)

@@ -9,7 +9,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_views
-from vswitchctl.model.entity_id import entity_name
+from vswitchctl.model.entity_id import split_entity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,7 +64,7 @@ def _meter_row(view: MeterView) -> tuple[str, ...]:
     limit = f"{view.limits} {view.direction}: " if view.limits else ""
     unit = {"kbps": "kbit", "pps": "packets"}.get(view.unit, "")
     return (
-        view.bridge, str(view.id), "foreign" if view.foreign else entity_name(view.entity),
+        view.bridge, str(view.id), "foreign" if view.foreign else split_entity(view.entity).name,
         f"{limit}{view.rate} {unit}/s" if unit else view.config,
         f"{view.burst} {unit}" if unit else "", str(view.packets), str(view.dropped_packets),
         view.source or "",

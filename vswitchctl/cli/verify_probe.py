@@ -19,8 +19,9 @@ from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.document.placement import HOME, placement
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.verify import DifferenceView, ProbeView
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
@@ -40,12 +41,12 @@ def probe_differences(
     """
     topology = implied.topology
     senders, receivers = (
-        [endpoint for endpoint in endpoints if has_own_namespace(topology.nodes[split_end(endpoint)[0]])]
+        [endpoint for endpoint in endpoints if has_own_namespace(topology.nodes[split_end(endpoint).node])]
         for endpoints in (sources, targets)
     )
     absent = _namespaces_elsewhere(topology)
-    senders = [endpoint for endpoint in senders if split_end(endpoint)[0] not in absent]
-    local = {endpoint for endpoint in receivers if split_end(endpoint)[0] not in absent}
+    senders = [endpoint for endpoint in senders if split_end(endpoint).node not in absent]
+    local = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
     sample = choose_sample(implied, senders, receivers, limit)
     test_cases = [
         (packet.source, packet.to, implied.traffic[packet.traffic])

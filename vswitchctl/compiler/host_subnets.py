@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_interface
 
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.resources import Device
-from vswitchctl.model.topology import HostPort, Topology, split_end
+from vswitchctl.model.topology import HostPort, Topology
 
 SUBNET_REMEDY = "use another subnet for the network, or remove the host port"
 
@@ -22,7 +23,7 @@ def overlapping_addresses(topology: Topology, devices: Mapping[str, Device]) -> 
 def find_subnet_conflict(topology: Topology, end: str, devices: Mapping[str, Device]) -> str:
     """Return the reason why the host must not get the interface `end` of a host port, or ''."""
     interface = topology.interface(end)
-    if interface is None or type(topology.nodes[split_end(end)[0]]) is not HostPort:
+    if interface is None or type(topology.nodes[split_end(end).node]) is not HostPort:
         return ""
     for name, device in sorted(devices.items()):
         addresses = _overlapping(device.addresses, interface.ip)

@@ -13,8 +13,9 @@ from vswitchctl.compiler.endpoints import host_range
 from vswitchctl.compiler.inputs import FAILED_TUNNELS, LAYOUT, local_layout, node_index, own_vms
 from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex
 from vswitchctl.model.document.placement import with_only_nodes
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import VmFacts
-from vswitchctl.model.topology import Topology, Vm, split_end
+from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.layout_and_policy import is_same_layout
 from vswitchctl.topology.queries.nat import inner_ends, split_port
@@ -76,7 +77,7 @@ def _nat_target_nodes(layout: Topology) -> Iterator[str]:
     for router in layout.routers.values():
         forwarded = (split_port(layout, text)[0] for forward in router.forwards for text in forward.to)
         for target in (*router.floating.values(), *forwarded):
-            yield from (split_end(end)[0] for end in inner_ends(layout, router, target))
+            yield from (split_end(end).node for end in inner_ends(layout, router, target))
 
 
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:

@@ -7,7 +7,8 @@ new host, which must accept them.
 from __future__ import annotations
 
 from vswitchctl.compiler.wiring_builder import Wiring
-from vswitchctl.model.topology import Topology, Vm, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology, Vm
 
 
 def find_migration_bridges(
@@ -23,7 +24,7 @@ def find_migration_bridges(
     vms = {name for name, node in topology.nodes.items() if type(node) is Vm}
     if not vms:
         return frozenset()
-    ports = {(end, bridge) for bridge, end in wiring.ports if split_end(end)[0] in vms}
+    ports = {(end, bridge) for bridge, end in wiring.ports if split_end(end).node in vms}
     linked_ports = {pair for link in topology.links for pair in link.ways if pair in ports}
     local_ends = {end for end, _ in linked_ports}
     return frozenset(ports - linked_ports | {(end, bridge) for end, bridge in former if end in local_ends})

@@ -14,6 +14,7 @@ from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.resources import (
     ROOT,
     Facts,
@@ -36,7 +37,6 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
     link_name,
-    split_end,
 )
 
 
@@ -45,7 +45,7 @@ def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
 
     A namespace's VLAN interface is a veth device, so that the 8021q kernel module is not needed.
     """
-    first, second = (topology.nodes[split_end(end)[0]] for end in link.ends)
+    first, second = (topology.nodes[split_end(end).node] for end in link.ends)
     if link.kind == "vlan":
         return "vlan" if isinstance(first, Vm) or isinstance(second, Vm) else "veth"
     if isinstance(first, Uplink) or isinstance(second, Uplink):
@@ -97,7 +97,7 @@ def _namespace_link(
 ) -> _NamespaceLink | None:
     """Return the devices of a link between a namespace and a bridge, or None for any other link."""
     for (end, bridge), node, peer in ((link.ends, first, second), (link.ends[::-1], second, first)):
-        interface = node.interfaces.get(split_end(end)[1]) if has_own_namespace(node) else None
+        interface = node.interfaces.get(split_end(end).interface) if has_own_namespace(node) else None
         if interface is not None and isinstance(peer, Bridge):
             owner = Owner(topology, Section.LINKS.id(link_name(link)))
             device = device_name(topology, end, bridge)
@@ -154,7 +154,7 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
 
 def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
     """Check whether a namespace interface serves only as the parent of VLAN subinterfaces."""
-    node = builder.topology.nodes[split_end(end)[0]]
+    node = builder.topology.nodes[split_end(end).node]
     return isinstance(node, Namespace) and builder.topology.interface(end) is None
 
 
@@ -196,5 +196,5 @@ def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
             tx_checksum=builder.tx_checksum or not leads_to_ovs,
         )
     inside = _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
-    is_of_host = type(builder.topology.nodes[split_end(end)[0]]) is HostPort
+    is_of_host = type(builder.topology.nodes[split_end(end).node]) is HostPort
     return replace(inside, namespace=ROOT) if is_of_host else inside

@@ -24,9 +24,10 @@ from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_p
 from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder, datapath_type
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmAdmission, VmFacts
 from vswitchctl.model.state.resources import Facts, OvsPortSpec, Owner, PortKey, Remark, TapSpec, VifMarks
-from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Node, Topology, Vm, split_end
+from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Node, Topology, Vm
 from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu_network
 
 
@@ -125,7 +126,7 @@ def _list_nics(fixed: WiringBuilder) -> list[_Nic]:
 
 def _wire_nic(host: _HostInputs, nic: _Nic, vif: Vif, held: Vif | None) -> WiringBuilder:
     """Collect the devices and remarks of one NIC, in a builder whose topology has only its VM and bridge."""
-    nodes = {split_end(nic.end)[0]: nic.node, nic.bridge: nic.switch}
+    nodes = {split_end(nic.end).node: nic.node, nic.bridge: nic.switch}
     topology = host.settings.model_copy(update={"nodes": nodes})
     facts = replace(host.facts, vms=VmFacts(admission=host.admission))
     builder = WiringBuilder(topology, facts, host.mtus, frozenset([nic.end] if nic.is_coming else []))
@@ -239,8 +240,8 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
     interface = builder.topology.interface(end)
-    node = builder.topology.nodes[split_end(end)[0]]
-    name = split_end(end)[1]
+    node = builder.topology.nodes[split_end(end).node]
+    name = split_end(end).interface
     if interface is None or not isinstance(node, Vm):
         return
     remark = _nic_remark(builder, end, find_largest_mtu_network(node, name, builder.mtus), vif, lost)

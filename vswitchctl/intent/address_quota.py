@@ -6,10 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from vswitchctl.intent.joined_nic_notes import ADDRESS, Note
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.host_quota import find_exceeded_quota
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, strip_prefix_length
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT
 
 
 class AddressQuota:

@@ -28,9 +28,10 @@ from vswitchctl.intent.rows import (
 from vswitchctl.intent.shared_rows import to_shared_part
 from vswitchctl.intent.tables import ACL, CLAIMS, TOPOLOGY, ChildColumn, Value
 from vswitchctl.model.document.node_change import is_of, links_at
-from vswitchctl.model.entity_id import entity_section, parent_name
+from vswitchctl.model.entity_id import split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import EndpointNode, Link, Topology, link_name, split_end
+from vswitchctl.model.topology import EndpointNode, Link, Topology, link_name
 from vswitchctl.topology.change_set import ChangeSet, node_change_set
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 
@@ -62,7 +63,7 @@ def can_edit_rows(change: ChangeSet, before: Stored, after: Stored) -> bool:
     nodes = change.entities.get("nodes", {})
     links = change.entities.get("links", {})
     for old, new in ((before.zones, after.zones), (before.meters, after.meters)):
-        if old is not new and any(split_end(user)[0] not in nodes for user, _ in old.items() ^ new.items()):
+        if old is not new and any(split_end(user).node not in nodes for user, _ in old.items() ^ new.items()):
             return False
     if change.is_policy_only:
         return True
@@ -82,7 +83,9 @@ def edit_rows(old_rows: Part, before: Topology, change: ChangeSet, after: Stored
     rows = replace(old_rows, parts=dict(old_rows.parts))
     for section in POLICY_SECTIONS:
         moved = {
-            parent_name(path) for path in change.sources if "/" in path and entity_section(path) == section
+            split_entity(path).parent
+            for path in change.sources
+            if "/" in path and split_entity(path).section == section
         }
         if moved or section in change.sections:
             names = moved.union(change.entities.get(section, ()))

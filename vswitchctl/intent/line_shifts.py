@@ -17,7 +17,7 @@ from operator import itemgetter
 from typing import Final
 
 from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION, Value
-from vswitchctl.model.entity_id import entity_section
+from vswitchctl.model.entity_id import split_entity
 
 FIRST_RELEASE: Final = (0, 6, 0)
 """A daemon that is older than this release ignores line shifts, and would show outdated lines."""
@@ -62,7 +62,7 @@ class LineShifts:
 
     def current(self, entity: str, source: str) -> str:
         """Return the current 'file:line' of an object. `source` is its 'file:line' in the database."""
-        ranges = self.ranges.get(entity_section(entity))
+        ranges = self.ranges.get(split_entity(entity).section)
         if ranges and entity not in self.exceptions:
             file, line = _split_source(source)
             for moved_file, first, last, distance in ranges:
@@ -103,7 +103,7 @@ def find_shifts(
             (old_file, old_line) = _split_source(old_source)
             (file, line) = _split_source(source)
             if file == old_file and line and old_line:
-                moved[entity_section(entity)].append((file, old_line, line - old_line))
+                moved[split_entity(entity).section].append((file, old_line, line - old_line))
     shifts = LineShifts({name: ranges for name, lines in moved.items() if (ranges := tuple(_ranges(lines)))})
     if not shifts.ranges:
         return shifts, current

@@ -20,8 +20,9 @@ from vswitchctl.intent.rows import (
 )
 from vswitchctl.intent.tables import CLAIMS, LINK
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import link_name, split_end
+from vswitchctl.model.topology import link_name
 from vswitchctl.topology.change_set import source_changes
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
@@ -66,7 +67,7 @@ def _outdated_entities(after: Stored, old: Part) -> set[str]:
     endpoints = {Section.INTERFACES.name_of(path) for path in paths if Section.INTERFACES.has(path)}
     for numbers, old_numbers in ((after.zones, zones_of(old)), (after.meters, meters_of(old))):
         endpoints.update(endpoint for endpoint, _ in numbers.items() ^ old_numbers.items())
-    return paths | {Section.NODES.id(split_end(endpoint)[0]) for endpoint in endpoints}
+    return paths | {Section.NODES.id(split_end(endpoint).node) for endpoint in endpoints}
 
 
 def _link_rows(after: Stored, old: Mapping[Key, Part], outdated: Collection[str]) -> dict[Key, Part]:

@@ -28,7 +28,7 @@ from vswitchctl.migration.timeline import (
     with_reached_steps,
     with_step,
 )
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.migrated_vms import Move
@@ -286,7 +286,7 @@ class MigrationHistory:
             for record in self._cached_records.values():
                 if record.open:
                     elapsed = (datetime.now(UTC) - record.began).total_seconds()
-                    node = entity_name(record.entity)
+                    node = split_entity(record.entity).name
                     self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - elapsed)
         return self._cached_records
 

@@ -29,12 +29,13 @@ from vswitchctl.migration.history import MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.migration.timeline import find_last_handover
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import EndpointNode, split_end
+from vswitchctl.model.topology import EndpointNode
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES
 from vswitchctl.runtime.logs import about
@@ -161,7 +162,7 @@ class ConnectionReceiver:
     def expected(self) -> Set[tuple[str, str]]:
         """Return (topology, node) for each VM or namespace that is waiting for its conntrack entries."""
         with self._lock:
-            return {(topology, split_end(end)[0]) for topology, end in self._coming}
+            return {(topology, split_end(end).node) for topology, end in self._coming}
 
     def tell(self, migrations: MigrationHistory) -> None:
         """Record the results of the latest conntrack transfers in the migration history."""
@@ -307,7 +308,7 @@ class ConnectionReceiver:
         )
         interface.reading, interface.read = reading.reading, time.monotonic()
         return Transfer(
-            (interface.owner.topology, split_end(interface.end)[0]), zone, changes, missing_connections,
+            (interface.owner.topology, split_end(interface.end).node), zone, changes, missing_connections,
             reasons, whole=not reading.since, last=is_local, at=interface.read,
             seconds=interface.read - began,
         )  # fmt: skip

@@ -6,7 +6,9 @@ The text of an identifier is part of the API, of ownership marks and of flow coo
 from __future__ import annotations
 
 from enum import Enum
-from typing import NewType
+from typing import NamedTuple, NewType
+
+from vswitchctl.model.identifiers import split_end
 
 EntityId = NewType("EntityId", str)
 
@@ -53,26 +55,28 @@ def interface_id(node: str, interface: str) -> EntityId:
     return EntityId(f"interfaces/{node}:{interface}")
 
 
-def split_entity(entity: str) -> tuple[str, str]:
-    """Return the section and the name of an object."""
+class EntityParts(NamedTuple):
+    """The parts of an identifier. For 'acls/web/3', the section is 'acls' and the name is 'web/3'."""
+
+    section: str
+    name: str
+
+    @property
+    def parent(self) -> str:
+        """Return the name of the object without its parts: 'web' for both 'acls/web' and 'acls/web/3'."""
+        return self.name.partition("/")[0]
+
+    @property
+    def last_part(self) -> str:
+        """Return the end of the name, such as the number of the rule in 'acls/web/3'."""
+        return self.name.rpartition("/")[2]
+
+    @property
+    def node(self) -> str:
+        """Return the name of a node, or of the node to which an interface belongs."""
+        return split_end(self.name).node
+
+
+def split_entity(entity: str) -> EntityParts:
     section, _, name = entity.partition("/")
-    return section, name
-
-
-def entity_section(entity: str) -> str:
-    return entity.partition("/")[0]
-
-
-def entity_name(entity: str) -> str:
-    """Return the identifier without its section, such as 'web1:eth0' or 'web/3'."""
-    return entity.partition("/")[2]
-
-
-def parent_name(entity: str) -> str:
-    """Return the name of an object without its parts: 'web' for both 'acls/web' and 'acls/web/3'."""
-    return entity.split("/")[1]
-
-
-def node_name_of(entity: str) -> str:
-    """Return the name of a node, or of the node to which an interface belongs."""
-    return entity_name(entity).partition(":")[0]
+    return EntityParts(section, name)

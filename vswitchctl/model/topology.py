@@ -12,7 +12,7 @@ from vswitchctl.model.document.device_names import device_name as device_name  #
 from vswitchctl.model.document.dhcp import ClientDhcp, DhcpSwitch
 from vswitchctl.model.document.hosts import Host, Route
 from vswitchctl.model.document.interfaces import AllowedPair, Interface, PortGroup
-from vswitchctl.model.document.links import Link, link_name, split_end
+from vswitchctl.model.document.links import Link, link_name
 from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
 from vswitchctl.model.document.networks import MAC_AGEING, OWN_NAME, LibvirtName, Network, Tenant
 from vswitchctl.model.document.nodes import (
@@ -74,6 +74,7 @@ from vswitchctl.model.document.value_types import (
     Vlan,
     Vni,
 )
+from vswitchctl.model.identifiers import split_end
 
 __all__ = [
     "IFNAME_MAX",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.topology import split_end
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.planning.requests import Merged
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding

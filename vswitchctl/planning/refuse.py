@@ -12,10 +12,11 @@ from vswitchctl.errors import Conflict
 from vswitchctl.intent.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_submitted

@@ -17,7 +17,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.entity_id import Section, entity_section, interface_id
+from vswitchctl.model.entity_id import Section, interface_id, split_entity
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import EndpointNode, Link, Node, Topology, link_name
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, is_equal_in_order
@@ -78,7 +78,7 @@ class ChangeSet:
 
         An entry also counts as affected if it has only moved to another line of the file.
         """
-        keys = {*self.sections, *self.settings, *(entity_section(entity) for entity in self.sources)}
+        keys = {*self.sections, *self.settings, *(split_entity(entity).section for entity in self.sources)}
         return keys.issubset(POLICY_SECTIONS)
 
     @property

@@ -11,8 +11,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from vswitchctl.model.derived import derived
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import EndpointNode, Topology, split_end
+from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.runtime.memo import Latest
 
 
@@ -35,7 +36,7 @@ def exported(stored: Stored) -> Topology:
     if not names:
         return topology
     nodes = {**topology.nodes, **{name: declared.nodes[name] for name in names}}
-    links = (link for link in declared.links if any(split_end(end)[0] in names for end in link.ends))
+    links = (link for link in declared.links if any(split_end(end).node in names for end in link.ends))
     return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
 
 
@@ -58,14 +59,14 @@ def _find_dangling(topology: Topology, acls: frozenset[str]) -> Iterator[tuple[s
     for link in topology.links:
         for end, peer in link.ways:
             if ":" not in peer and peer not in topology.nodes and ":" in end:
-                yield split_end(end)[0], f"bridge '{peer}'"
+                yield split_end(end).node, f"bridge '{peer}'"
 
 
 def _disconnect(stored: Stored, missing: Mapping[str, str]) -> Stored:
     topology = stored.topology
 
     def stays(end: str) -> bool:
-        return split_end(end)[0] not in missing
+        return split_end(end).node not in missing
 
     nodes = {
         name: node.model_copy(update={"interfaces": {}}) if name in missing else node

@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from vswitchctl.model.entity_id import split_entity
-from vswitchctl.model.topology import EndpointNode, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import EndpointNode, Topology
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
@@ -34,7 +35,7 @@ def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topolo
     if former is None or not names:
         return topology
     nodes = topology.nodes | {name: node for name, node in former.nodes.items() if name in names}
-    links = tuple(link for link in former.links if any(split_end(end)[0] in names for end in link.ends))
+    links = tuple(link for link in former.links if any(split_end(end).node in names for end in link.ends))
     return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
 
 
@@ -46,6 +47,6 @@ def select_node_sources(names: Collection[str], sources: Mapping[str, str]) -> d
         ends = (
             rest.split("--") if section == "links" else [rest] if section in ("nodes", "interfaces") else []
         )
-        if any(split_end(end)[0] in names for end in ends):
+        if any(split_end(end).node in names for end in ends):
             node_sources[entity] = source
     return node_sources

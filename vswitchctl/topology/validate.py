@@ -12,7 +12,8 @@ from vswitchctl.feature import load_hooks
 from vswitchctl.model.derived import ALL_SECTIONS, LAYOUT, derived
 from vswitchctl.model.document.topology import list_assertions
 from vswitchctl.model.entity_id import Section, entity_id
-from vswitchctl.model.topology import Router, Topology, link_name, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Router, Topology, link_name
 from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.checks import (
     addresses,

@@ -26,9 +26,10 @@ from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofpor
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.flow import FlowTable
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.resources import DesiredState, Facts
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm, split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import PUNT
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
@@ -398,7 +399,7 @@ class Fabric:
                 return got
             at, came_from, now = queue.popleft()
             for towards, leaves in self._forward(at, came_from, now):
-                name = split_end(towards)[0]
+                name = split_end(towards).node
                 if isinstance(self.topology.nodes[name], Bridge | LinuxBridge):
                     queue.append((towards, at, leaves))
                 else:
@@ -413,7 +414,7 @@ class Fabric:
 
     def _carry(self, at: str, towards: str, frame: Frame) -> tuple[str, Frame]:
         """Between hosts in a tunnel, with its number; that stays behind elsewhere."""
-        if self.places[at] != self.places[split_end(towards)[0]]:
+        if self.places[at] != self.places[split_end(towards).node]:
             assert frame.vid is None and frame.value("tunnel_id"), "in a tunnel a network is its VNI"
             assert pair(at, towards) not in self.failed, "a tunnel that carries nothing"
             return towards, frame

@@ -6,7 +6,8 @@ from collections import Counter, defaultdict, deque
 from dataclasses import replace
 
 from tests.support.simulation.flow_tables import BROADCAST, LIMIT, Fabric, Frame, Loop
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import pair, wires
 
@@ -44,7 +45,7 @@ class SiteFabric(Fabric):
                 return got
             at, came_from, now = queue.popleft()
             for towards, leaves in self._forward(at, came_from, now):
-                node = self.topology.nodes[split_end(towards)[0]]
+                node = self.topology.nodes[split_end(towards).node]
                 if isinstance(node, Bridge | LinuxBridge):
                     queue.append((towards, at, leaves))
                 elif isinstance(node, Uplink) and (network := self._network(towards, leaves)) is not None:

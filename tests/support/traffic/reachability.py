@@ -16,7 +16,8 @@ from itertools import chain, permutations
 import networkx as nx
 
 from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
-from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.routing import default_gateways, is_routed, router_of
 
@@ -71,7 +72,7 @@ def expected_pairs(topology: Topology) -> frozenset[Pair]:
 def _undecided(topology: Topology) -> frozenset[str]:
     """Endpoints without an expectation: guests, which run no probe; without `expect` also those with ACLs."""
     endpoints = topology.endpoints()
-    guests = frozenset(end for end in endpoints if isinstance(topology.nodes[split_end(end)[0]], Vm))
+    guests = frozenset(end for end in endpoints if isinstance(topology.nodes[split_end(end).node], Vm))
     if topology.expect is not None:
         return guests
     return guests | {end for end, interface in endpoints.items() if interface.acls}
@@ -149,12 +150,12 @@ def ip_targets(topology: Topology) -> dict[tuple[str, Family], frozenset[str]]:
     own: dict[str, set[str]] = {}
     for end, interface in topology.endpoints().items():
         texts = (str(ipaddress.ip_interface(text).ip) for text in interface.ip)
-        own.setdefault(split_end(end)[0], set()).update(texts)
+        own.setdefault(split_end(end).node, set()).update(texts)
     return {
         (end, family): frozenset(
             other[family] for name, other in addresses.items() if name != end and family in other
         )
-        - own[split_end(end)[0]]
+        - own[split_end(end).node]
         for end, mine in addresses.items()
         for family in mine
     }

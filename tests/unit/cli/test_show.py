@@ -19,12 +19,13 @@ from vswitchctl.diagnostics.inventory.address_use import subnet_views
 from vswitchctl.errors import Conflict
 from vswitchctl.features.nat.views import nat_views
 from vswitchctl.features.routing.views import route_views
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import NicView, VmView
 from vswitchctl.planning.requests import DocumentRequest
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, strip_prefix_length
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.load import load_text
 
 MAC = "52:54:00:00:00:01"

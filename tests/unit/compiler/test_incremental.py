@@ -26,11 +26,12 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.flow import Flow, PartedTable, cookie
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
 from vswitchctl.model.switch import Switch
-from vswitchctl.model.topology import AllowedPair, Bridge, EndpointNode, Topology, split_end
+from vswitchctl.model.topology import AllowedPair, Bridge, EndpointNode, Topology
 from vswitchctl.pipeline.app import Part, PartedApp, Parts, ReadingApp, load_apps
 from vswitchctl.pipeline.cookies import cookie as cookie_of
 from vswitchctl.pipeline.cookies import resolve
@@ -155,7 +156,7 @@ def layout_change(random: Random, topology: Topology, whole: Topology) -> Topolo
             links = (*links[:at], moved, *links[at + 1 :])
         case _:
             nodes[name] = whole.nodes[name]
-    links = tuple(link for link in links if all(split_end(end)[0] in nodes for end in link.ends))
+    links = tuple(link for link in links if all(split_end(end).node in nodes for end in link.ends))
     return topology.model_copy(update={"nodes": nodes, "networks": networks, "links": links})
 
 
@@ -182,7 +183,7 @@ def test_one_more_endpoint_leaves_what_others_are_made_of() -> None:
     facts, again = numbered(topology), Compiler(apps)
     name = next(name for name, node in topology.nodes.items() if isinstance(node, EndpointNode))
     nodes = {one: node for one, node in topology.nodes.items() if one != name}
-    links = tuple(link for link in topology.links if all(split_end(end)[0] in nodes for end in link.ends))
+    links = tuple(link for link in topology.links if all(split_end(end).node in nodes for end in link.ends))
     without = topology.model_copy(update={"nodes": nodes, "links": links})
     before = again.compile({topology.name: stored(without)}, facts)
     after = again.compile({topology.name: stored(topology)}, facts)

@@ -8,7 +8,8 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.traffic.reachability import expected_pairs
-from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Vm, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Vm
 from vswitchctl.topology.load import load
 
 EXAMPLES = sorted((ROOT / "topologies").iterdir())
@@ -39,7 +40,7 @@ def test_an_example_expects_what_its_networks_allow(path: Path) -> None:
     stated = expected_pairs(topology)
     by_network = expected_pairs(topology.model_copy(update={"expect": None}))
     assert by_network == stated
-    asked = {end for end in topology.endpoints() if not isinstance(topology.nodes[split_end(end)[0]], Vm)}
+    asked = {end for end in topology.endpoints() if not isinstance(topology.nodes[split_end(end).node], Vm)}
     assert {end for pair in stated for end in pair} == asked
 
 

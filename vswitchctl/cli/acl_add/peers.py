@@ -9,8 +9,9 @@ from typing import Final
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.joined_nics import libvirt_names
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.vms import VmView
 from vswitchctl.topology.queries.vm_references import parse_reference
 from vswitchctl.topology.similar_names import suggest_name
@@ -55,7 +56,7 @@ def _list_peers(client: Client, topology: Topology) -> Iterator[tuple[str, str, 
         yield from ((group, "portgroup", f"{name}/{group}") for group in network.portgroups)
     yield from ((name, "group", name) for name in topology.groups)
     declared = topology.endpoints()
-    yield from ((split_end(end)[0], "interface", end) for end in declared)
+    yield from ((split_end(end).node, "interface", end) for end in declared)
     if libvirt_names(topology):
         with client.tolerating_missing_hosts():
             vms = client.list("/vms", VmView, topology=topology.name)

@@ -14,7 +14,7 @@ from vswitchctl.cli.show.cells import (
     vm_status,
 )
 from vswitchctl.cli.show.noun import Noun, Reader
-from vswitchctl.model.entity_id import Section, node_name_of
+from vswitchctl.model.entity_id import Section, split_entity
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -56,7 +56,7 @@ def _read_nics(site: Site) -> Sequence[Any]:
 
 def _node_of(entity: str) -> str:
     """Extract the node name, such as 'web1', from a path such as 'interfaces/web1:eth0' or 'nodes/web1'."""
-    return node_name_of(entity)
+    return split_entity(entity).node
 
 
 def _vm_names(vm: Any) -> Iterator[str]:

@@ -7,12 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from vswitchctl.model.entity_id import (
-    Section,
-    entity_name,
-    entity_section,
-    node_name_of,
-)
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.health import Health, HealthView, worst_health
 from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, PortView, TopologyView
@@ -59,7 +54,7 @@ class HealthIndex:
 def _works_without(view: Any, part: HealthView) -> bool:
     """Check whether an object, such as a network, still partly works after a component has failed."""
     entity = getattr(view, "entity", "")
-    has_many_parts = isinstance(view, HostView | TopologyView) or entity_section(entity) in (
+    has_many_parts = isinstance(view, HostView | TopologyView) or split_entity(entity).section in (
         "networks",
         "routers",
     )
@@ -79,9 +74,9 @@ def _keys_of_part(part: HealthView) -> Iterator[_Key]:
         return
     yield "entity", part.topology, part.entity
     if part.kind != "switch":
-        yield "endpoint", part.host, part.topology, entity_name(part.entity)
+        yield "endpoint", part.host, part.topology, split_entity(part.entity).name
     if part.kind == "vm-interface":
-        node = node_name_of(part.entity)
+        node = split_entity(part.entity).node
         yield "entity", part.topology, Section.NODES.id(node)
     for network in {*part.networks, *(blockage.network for blockage in part.blocks if part.kind == "vlan")}:
         yield "entity", part.topology, Section.NETWORKS.id(network)

@@ -11,11 +11,12 @@ from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.entity_id import EntityId, Section, parent_name
+from vswitchctl.model.entity_id import EntityId, Section, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.holders import BridgeNumber, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
+from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name
 from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
@@ -120,7 +121,7 @@ class HostNames:
     def services(self) -> Mapping[tuple[str, int], str]:
         """Return the name of each DHCP/DNS server, keyed by its (bridge, OpenFlow port)."""
         return {
-            port: service_end(parent_name(owner.entity))
+            port: service_end(split_entity(owner.entity).parent)
             for port, owner in self.port_owners.items()
             if Section.NETWORKS.has(owner.entity)
         }
@@ -163,7 +164,7 @@ class HostNames:
             if Section.INTERFACES.has(owner.entity):
                 names[bridge][number] = f"patch port of {Section.INTERFACES.name_of(owner.entity)}"
             elif Section.NETWORKS.has(owner.entity):
-                names[bridge][number] = f"DHCP and DNS service of network {parent_name(owner.entity)}"
+                names[bridge][number] = f"DHCP and DNS service of network {split_entity(owner.entity).parent}"
             elif Section.ROUTERS.has(owner.entity):
                 names[bridge][number] = f"health checks of router {Section.ROUTERS.name_of(owner.entity)}"
         return names
@@ -274,7 +275,7 @@ class HostNames:
         topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()
         for stored in self._stored(topology):
-            ends = [end for end in stored.topology.endpoints() if name in (end, split_end(end)[0])]
+            ends = [end for end in stored.topology.endpoints() if name in (end, split_end(end).node)]
             owners.update(Owner(stored.topology.name, Section.INTERFACES.id(end)) for end in ends)
             owners.update(
                 Owner(stored.topology.name, Section.LINKS.id(link_name(link)))

@@ -8,9 +8,10 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.model.document.placement import daemons
-from vswitchctl.model.entity_id import Section, entity_name, parent_name
+from vswitchctl.model.entity_id import Section, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.topology import EndpointNode, Vm, split_end
+from vswitchctl.model.topology import EndpointNode, Vm
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.status import ProblemView
 
@@ -36,7 +37,7 @@ class Endpoints:
             topology = stored.topology
             hosts = daemons(stored.topology)
             for end, interface in topology.endpoints().items():
-                node = split_end(end)[0]
+                node = split_end(end).node
                 is_vm = isinstance(topology.nodes[node], Vm)
                 endpoint = Endpoint(name, end, interface.network, hosts.get(node) or stored.home, is_vm)
                 self._by_host[endpoint.host].add(endpoint)
@@ -57,10 +58,10 @@ class Endpoints:
         if topology not in self._intent or not entity:
             return self.on_hosts(hosts, topology)
         declared = self._intent[topology].topology
-        if Section.ROUTERS.has(entity) and (router := declared.routers.get(parent_name(entity))):
+        if Section.ROUTERS.has(entity) and (router := declared.routers.get(split_entity(entity).parent)):
             return self._in_networks(topology, router.networks)
         is_endpoint = Section.NODES.has(entity) and isinstance(
-            declared.nodes.get(entity_name(entity)), EndpointNode
+            declared.nodes.get(split_entity(entity).name), EndpointNode
         )
         if is_endpoint or Section.INTERFACES.has(entity) or Section.NETWORKS.has(entity):
             return self._by_entity[topology, entity]

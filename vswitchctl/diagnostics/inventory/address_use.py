@@ -12,10 +12,11 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
+from vswitchctl.model.topology import AllowedPair, Topology, Vm
 from vswitchctl.model.views.objects import AddressView, HolderKind, NatView, RouteView, SubnetView
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, strip_prefix_length
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.joined_nics import effective
@@ -158,7 +159,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
     hosts = node_hosts(stored)
     assigned = set[tuple[str, str]]()
     for end, interface in topology.endpoints().items():
-        node = split_end(end)[0]
+        node = split_end(end).node
         network = interface.network
         entity = Section.INTERFACES.id(end)
         kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"

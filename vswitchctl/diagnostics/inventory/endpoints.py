@@ -8,20 +8,11 @@ from collections.abc import Iterator, Mapping
 from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, JoinedNic
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import (
-    EndpointNode,
-    Lan,
-    LinuxBridge,
-    Node,
-    PortGroup,
-    Uplink,
-    Vm,
-    link_name,
-    split_end,
-)
+from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Node, PortGroup, Uplink, Vm, link_name
 from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView
 from vswitchctl.topology.joined_nics import effective
 
@@ -69,7 +60,7 @@ def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
     links = _links_by_end(stored)
     members = _members_by_end(stored)
     for end, interface in topology.endpoints().items():
-        node = split_end(end)[0]
+        node = split_end(end).node
         status, reason = worst(Owner(topology.name, entity) for entity in _interface_entities(end, links))
         yield InterfaceView(
             **declared_fields(stored, "interfaces", end, interface),

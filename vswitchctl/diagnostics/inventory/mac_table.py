@@ -16,10 +16,11 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
-from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
+from vswitchctl.model.topology import Interface, LinuxBridge, Vm
 from vswitchctl.model.views.connections import (
     MacQuery,
     MacView,
@@ -104,7 +105,7 @@ class Macs:
             links = wires(stored.topology)
             local_nodes = self._names.here[stored.topology.name]
             for end, interface in stored.topology.endpoints().items():
-                if split_end(end)[0] not in local_nodes:
+                if split_end(end).node not in local_nodes:
                     continue
                 view = self._endpoint_view(stored, links, end, interface, leases)
                 if self._matches_query(view):

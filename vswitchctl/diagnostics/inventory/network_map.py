@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.diagnostics.inventory.views import worst_state
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import EntityStatus
 from vswitchctl.model.views.map import MapInterface, MapLink, MapNode, NetworkMap
@@ -89,7 +90,7 @@ def _build_links(detail: TopologyDetail, states: Mapping[str, EntityStatus]) -> 
     for link in detail.document.links:
         name = link_name(link)
         status, reason = _worst_status(states, (Section.LINKS.id(name),))
-        a, b = (split_end(end)[0] for end in link.ends)
+        a, b = (split_end(end).node for end in link.ends)
         yield MapLink(topology=detail.document.name, name=name, a=a, b=b, status=status, reason=reason)
 
 

@@ -11,12 +11,13 @@ from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
 from vswitchctl.drivers.dnsmasq.request_filter import has_request_filter
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import DomainInterface, ObservedDomains
 from vswitchctl.model.state.host_protection import DeviceProtection
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Device, NamespaceSpec
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm
 from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.reconcile.handle import LoopHandle
 

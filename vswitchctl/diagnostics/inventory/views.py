@@ -9,14 +9,15 @@ from itertools import chain
 
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.compiler.wiring_links import link_kind
-from vswitchctl.model.entity_id import EntityId, Section, entity_name
+from vswitchctl.model.entity_id import EntityId, Section, split_entity
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Action, Change
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, whole_topology
-from vswitchctl.model.topology import link_name, split_end
+from vswitchctl.model.topology import link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import EntityStatus, LinkView, TopologyView
@@ -178,7 +179,7 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
         members = wiring.ovs.ports[key].devices(key.name)
         devices[wiring.ovs.ports[wiring.ports[attachment]].owner.entity] = list(members)
     for link in topology.links:
-        if local_nodes.isdisjoint(split_end(end)[0] for end in link.ends):
+        if local_nodes.isdisjoint(split_end(end).node for end in link.ends):
             continue
         entity = Section.LINKS.id(link_name(link))
         status, reason = states.of(Owner(topology.name, entity))
@@ -227,7 +228,7 @@ def flow_changes(
             name=f"{bridge} {view.table},priority={view.priority},{view.match}",
             entity=view.entity,
             reason=_FLOW_REASONS[action],
-            source=stored.source(entity_name(view.entity), view.rule),
+            source=stored.source(split_entity(view.entity).name, view.rule),
             detail=f"{old} -> {view.actions}" if old else view.actions,
         )
 

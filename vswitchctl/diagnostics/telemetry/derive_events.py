@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.resources import (
     DesiredState,
@@ -196,7 +196,7 @@ def _link_events(previous: Mapping[str, Owner], current: Mapping[str, Owner]) ->
         for key in sorted(changed.keys() - others.keys()):
             owner = changed[key]
             change = "was created" if kind is EventKind.LINK_MADE else "was deleted"
-            yield NewEvent(kind, f"link {entity_name(owner.entity)} {change}", *owner)
+            yield NewEvent(kind, f"link {split_entity(owner.entity).name} {change}", *owner)
 
 
 def _libvirt_events(previous: ObservedDomains, current: ObservedDomains) -> Iterator[NewEvent]:

@@ -8,7 +8,7 @@ from typing import Final
 from vswitchctl.diagnostics.tracing.decision import FlowOrigins
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to, visits_up_to
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.model.entity_id import entity_name
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO, AUDIT_KEY, COMMIT_FROM, COMMIT_TO
 
 ACL_TABLES: Final = frozenset({ACL_FROM.id, ACL_TO.id})
@@ -31,5 +31,5 @@ def describe_audited_denials(origins: FlowOrigins, walk: Walk, last: int) -> Ite
         return
     for step in (walk.steps[number] for visit in visits_up_to(walk, last) for number in visit):
         if leads_to(step, AUDIT_KEY) and (cause := origins.owner(step)):
-            end = entity_name(cause[0].entity)
+            end = split_entity(cause[0].entity).name
             yield f"the ACLs of {end} would deny the packet, but are in audit mode{origins.line(cause[0])}"

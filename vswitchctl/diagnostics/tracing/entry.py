@@ -11,10 +11,11 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.entity_id import EntityId, Section, entity_name
+from vswitchctl.model.entity_id import EntityId, Section, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.topology.graph.paths import forwarding, pair
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 from vswitchctl.topology.similar_names import suggest_name
@@ -132,7 +133,7 @@ def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
     if not matches:
         return None
     topology, end = _require_single_match(text, matches)
-    node = split_end(end)[0]
+    node = split_end(end).node
     is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
     return Sender(topology, end, "", 0) if is_elsewhere else None
 
@@ -183,7 +184,7 @@ def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
     node = stored.topology.nodes.get(end)
     entity = Section.NODES.id(end) if isinstance(node, Uplink | LinuxBridge) else owner.entity
     inside = node.network or "" if isinstance(node, Uplink | LinuxBridge) else ""
-    return Sender(stored, end or entity_name(owner.entity), bridge, port, entity=entity, inside=inside)
+    return Sender(stored, end or split_entity(owner.entity).name, bridge, port, entity=entity, inside=inside)
 
 
 def _require_sender_at(names: HostNames, bridge: str, port: int) -> Sender:
@@ -237,7 +238,7 @@ def _match_endpoints(stored: list[Stored], name: str) -> Iterator[tuple[Stored, 
         (candidate, end)
         for candidate in stored
         for end in candidate.topology.endpoints()
-        if name in (end, split_end(end)[0])
+        if name in (end, split_end(end).node)
     )
 
 

@@ -19,10 +19,10 @@ from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.trace import (
@@ -232,9 +232,9 @@ def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     """Return the nodes that match a name such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN'."""
     vms = vm_endpoints(intent, text)
     if vms:
-        return [(stored, split_end(end)[0]) for stored, end in vms]
+        return [(stored, split_end(end).node) for stored, end in vms]
     topology, _, name = text.rpartition("/")
-    node = split_end(name)[0]
+    node = split_end(name).node
     return [
         (stored, node)
         for stored in intent.values()

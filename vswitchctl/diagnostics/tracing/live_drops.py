@@ -30,7 +30,7 @@ from vswitchctl.diagnostics.tracing.path import Appctl
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 from vswitchctl.pipeline.datapath_text import (
@@ -286,7 +286,7 @@ def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: 
     ingress_bridge = traced.steps[0].bridge
     zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
     if zone_owner is not None:
-        end = entity_name(zone_owner[0].entity)
+        end = split_entity(zone_owner[0].entity).name
         with suppress(NotFound, UserError):  # Keep the bridge name if the endpoint is disconnected.
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
             resumed_count = len(list(itertools.takewhile(lambda step: step.bridge == ingress_bridge, steps)))

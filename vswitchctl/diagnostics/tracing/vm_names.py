@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from vswitchctl.errors import NotFound
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.topology import split_end
 from vswitchctl.topology.queries.vm_references import named_ends
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -15,7 +15,7 @@ def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     If the text is also a valid 'TOPOLOGY/NODE' name, the node takes precedence and the result is empty.
     """
     first, _, rest = text.partition("/")
-    if not rest or (first in intent and split_end(rest)[0] in intent[first].topology.nodes):
+    if not rest or (first in intent and split_end(rest).node in intent[first].topology.nodes):
         return []
     if first in intent and "/" in rest:
         return [(intent[first], end) for end in named_ends(intent[first].topology, rest)]

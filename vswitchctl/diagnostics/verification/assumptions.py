@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.topology import EndpointNode, HostPort, LinuxBridge, Topology, Tun, Uplink, Vm
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 from vswitchctl.topology.queries.encryption import encrypted_overlays
@@ -226,5 +226,5 @@ def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[s
 
 
 def _format_names(entities: Sequence[str]) -> str:
-    names = ", ".join(entity_name(entity) for entity in entities[:MAX_NAMES])
+    names = ", ".join(split_entity(entity).name for entity in entities[:MAX_NAMES])
     return names if len(entities) <= MAX_NAMES else f"{names} and {len(entities) - MAX_NAMES} more"

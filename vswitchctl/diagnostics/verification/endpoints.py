@@ -10,16 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.model.topology import (
-    Bridge,
-    EndpointNode,
-    Interface,
-    LinuxBridge,
-    Namespace,
-    Topology,
-    Vm,
-    split_end,
-)
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, EndpointNode, Interface, LinuxBridge, Namespace, Topology, Vm
 from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
 from vswitchctl.topology.queries.routing import default_gateways, next_hop_network, routed_subnets, router_of
@@ -142,7 +134,7 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
     for end, interface in topology.endpoints().items():
         if interface.bypass:
             continue
-        name = split_end(end)[0]
+        name = split_end(end).node
         network = interface.network
         node = topology.nodes[name]
         # The assertion is only for the type checker: every endpoint belongs to an `EndpointNode`.

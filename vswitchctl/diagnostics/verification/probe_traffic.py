@@ -32,8 +32,9 @@ from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.frames import echo_request
 from vswitchctl.model.document.nodes import has_own_namespace
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP, UDP
-from vswitchctl.model.topology import Interface, Topology, split_end
+from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, Traffic, source_ports
 
 IP_FREEBIND = 15
@@ -150,7 +151,7 @@ class _Exchange:
         self._source_ports = source_ports(topology)
         self._pinged: dict[int, set[str]] = {}
         self._absent_targets = [
-            {end for end in ends if split_end(end)[0] in absent} for ends in questions.values()
+            {end for end in ends if split_end(end).node in absent} for ends in questions.values()
         ]
         self._replied: set[int] = set()
         self._senders: dict[tuple[str, int, int], socket.socket] = {}
@@ -161,7 +162,7 @@ class _Exchange:
         by_node: dict[str, list[str]] = {}
         targets = {end for ends in questions.values() for end in ends}
         for end in endpoints:
-            node = split_end(end)[0]
+            node = split_end(end).node
             if (
                 has_own_namespace(topology.nodes[node])
                 and node not in absent
@@ -361,7 +362,7 @@ class _SocketFactory:
     def __init__(self, end: str, interface: Interface, stack: ExitStack) -> None:
         self.end = end
         self.addresses: dict[Family, str] = first_addresses(interface)
-        self._device = split_end(end)[1].encode()
+        self._device = split_end(end).interface.encode()
         self._stack = stack
 
     def raw(self, version: Family) -> socket.socket:

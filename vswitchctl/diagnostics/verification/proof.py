@@ -57,8 +57,8 @@ from vswitchctl.diagnostics.verification.verdicts import deciding_entity, explai
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import (
@@ -392,7 +392,7 @@ class _Proof:
         """
         if end not in self._senders:
             try:
-                names = self._switches.cross(split_end(end)[0])
+                names = self._switches.cross(split_end(end).node)
                 self._senders[end] = find_sender(names, f"{self._stored.topology.name}/{end}")
             except UserError as error:
                 self._senders[end] = error

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 
 
 class Why(StrEnum):
@@ -64,7 +64,7 @@ def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint
     """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
     end = source if verdict.at_source else to
-    name = entity_name(verdict.entity)
+    name = split_entity(verdict.entity).name
     sentences = {
         Why.REACHES: f"allowed by rule {verdict.rule} of ACL {name}"
         if verdict.rule

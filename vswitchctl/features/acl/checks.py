@@ -10,14 +10,8 @@ from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_polic
 from vswitchctl.features.dns_rules.checks import check_name_user
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
-from vswitchctl.model.topology import (
-    Group,
-    Interface,
-    Namespace,
-    Topology,
-    Vm,
-    split_end,
-)
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Group, Interface, Namespace, Topology, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject, placed_interfaces
 from vswitchctl.topology.checks.vm_references import (

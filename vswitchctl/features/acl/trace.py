@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage, StageKind, Verdict
 from vswitchctl.pipeline.cookies import is_blocked, is_default_deny
@@ -159,7 +159,7 @@ def _explain_drop(drop: Drop) -> Decision:
     )
     guarded = origins.owner(walk.steps[entering]) if entering is not None else None
     guarded = guarded or origins.names.guarded(step.bridge, walk.zone)
-    end = entity_name(guarded[0].entity) if guarded else step.bridge
+    end = split_entity(guarded[0].entity).name if guarded else step.bridge
     line = origins.line(guarded[0]) if guarded else ""
     direction = "outbound" if step.table == ACL_FROM.id else "inbound"
     if not _is_unmatched(step):

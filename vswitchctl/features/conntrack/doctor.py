@@ -9,7 +9,7 @@ from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import CROWDED
-from vswitchctl.model.entity_id import entity_name
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
@@ -27,7 +27,7 @@ def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, sourc
 
     `source` is the 'file:line' at which the interface is declared, if known.
     """
-    end = entity_name(owner.entity)
+    end = split_entity(owner.entity).name
     return FindingView(
         area="switch",
         check="connections of an interface",

@@ -12,9 +12,9 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import NotFound
 from vswitchctl.features.lan.shared_routers import shared_routers
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.connections import ConnectionQuery
 from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards
 from vswitchctl.topology.similar_names import suggest_name
@@ -34,7 +34,7 @@ class ZoneUser:
 
     @cached_property
     def tenant(self) -> str:
-        node = self.stored.topology.nodes[split_end(self.end)[0]]
+        node = self.stored.topology.nodes[split_end(self.end).node]
         return str(getattr(node, "tenant", ""))
 
     @cached_property
@@ -56,7 +56,7 @@ class ZoneUser:
     def source(self) -> str | None:
         sources = self.stored.sources
         return sources.get(Section.INTERFACES.id(self.end)) or sources.get(
-            Section.NODES.id(split_end(self.end)[0])
+            Section.NODES.id(split_end(self.end).node)
         )
 
     def direction(self, connection: Connection) -> Literal["in", "out", ""]:
@@ -108,7 +108,7 @@ def translating_routers(
                 for end, interface in topology.endpoints().items()
                 if interface.network in router.networks
                 if (is_active and end not in floating)
-                or (end in floating and split_end(end)[0] in local_nodes)
+                or (end in floating and split_end(end).node in local_nodes)
             )
             selected = {
                 address: user for user in users if _matches_query(user, query) for address in user.addresses
@@ -124,7 +124,7 @@ def _selected_topologies(names: HostNames, query: ConnectionQuery) -> list[Store
 
 def _matches_query(user: ZoneUser, query: ConnectionQuery) -> bool:
     return (
-        (query.interface is None or _is_named(user, query.interface, user.end, split_end(user.end)[0]))
+        (query.interface is None or _is_named(user, query.interface, user.end, split_end(user.end).node))
         and (query.tenant is None or _is_named(user, query.tenant, user.tenant))
         and (query.network is None or _is_named(user, query.network, user.network))
     )
@@ -146,7 +146,7 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
     ]
     name = query.interface
     if name is not None:
-        users = [user for user in users if _is_named(user, name, user.end, split_end(user.end)[0])]
+        users = [user for user in users if _is_named(user, name, user.end, split_end(user.end).node)]
         if not users and not translating_routers(names, query, lambda *_: True):
             raise _untracked_interface_error(names, name)
     return {user.zone: user for user in users if _matches_query(user, query)}
@@ -162,7 +162,7 @@ def _untracked_interface_error(names: HostNames, text: str) -> NotFound:
     """Return the error for an interface that does not exist, or has no tracked connections on this host."""
     name = text.rpartition("/")[2]
     ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
-    if any(name in (end, split_end(end)[0]) for end in ends):
+    if any(name in (end, split_end(end).node) for end in ends):
         return NotFound(
             (
                 f"no connections are tracked for interface '{text}' on this host, because connections are "

@@ -19,17 +19,13 @@ from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, ob
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_names
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT
-from vswitchctl.topology.addresses.pools import (
-    NO_ADDRESS_LEFT,
-    NamedAddresses,
-    NetworkPools,
-    strip_prefix_length,
-)
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools
 from vswitchctl.topology.joined_nics import effective
 
 MAX_NAMED_VMS: Final = 5

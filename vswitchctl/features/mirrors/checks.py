@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, MAX_SENSORS, Sensor, find_mtu_problem, locate_sensor
 from vswitchctl.model.document.placement import HOME
-from vswitchctl.model.topology import Bridge, Namespace, Vm, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, Namespace, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject, has_vlans
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -39,7 +40,7 @@ def check_mirrors(subject: Subject) -> Iterator[Issue]:
             yield Issue(path, message, "mirror several interfaces to the same sensor")
             return
         interface = topology.interface(end)
-        if interface is None and not subject.is_broken("nodes", split_end(end)[0]):
+        if interface is None and not subject.is_broken("nodes", split_end(end).node):
             remedy = subject.suggestion(end, subject.ends, "the interfaces are")
             yield Issue(path, f"the mirror leads to the unknown interface {shown(end)}", remedy)
         if interface is None or interface.network not in topology.networks or subject.lacks("links"):

@@ -15,10 +15,11 @@ from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.placement import daemons, is_here, placement
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
-from vswitchctl.model.topology import Vm, split_end
+from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.health import Health, HealthView, switch_cause
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.graph.paths import wires

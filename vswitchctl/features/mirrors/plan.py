@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, locate_sensor
 from vswitchctl.model.document.placement import placement
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
+from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import (
@@ -18,7 +19,7 @@ from vswitchctl.topology.queries.mirrors import (
 
 
 def _can_migrate(topology: Topology, end: str) -> bool:
-    node = topology.nodes.get(split_end(end)[0])
+    node = topology.nodes.get(split_end(end).node)
     return isinstance(node, Vm) or (isinstance(node, Namespace) and node.movable)
 
 

@@ -9,7 +9,8 @@ from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targe
 from vswitchctl.features.nat.health_checks.checks import check_bridges, check_forwards, check_gateways
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.topology import Network, Router, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Network, Router
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -298,7 +299,7 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
     }
     for placed in subject.interfaces:
         network = placed.interface.network
-        host = places.get(split_end(placed.end)[0])
+        host = places.get(split_end(placed.end).node)
         hosts = uplink_hosts.get(network)
         if hosts and host is not None and host not in hosts:
             yield Issue(

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 from vswitchctl.compiler.flow_limits import BudgetHooks, FlowLimit, Usage
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.loading.marked_data import Path
 
 MAX_ALLOWED_PAIRS = 20_000

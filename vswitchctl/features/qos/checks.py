@@ -14,7 +14,8 @@ from vswitchctl.features.qos.guaranteed_rates import (
 from vswitchctl.features.qos.stand_ins import find_user, with_stand_ins
 from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
 from vswitchctl.model.document.vlan_interfaces import tag_of
-from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Topology, Vm, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Topology, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.document import Finding
@@ -224,7 +225,7 @@ def _linux_bridges_by_endpoint(subject: Subject) -> dict[str, str]:
         end: peer
         for wired in subject.wired
         for end, _, peer in wired.nodes
-        if isinstance(subject.topology.nodes.get(split_end(peer)[0]), LinuxBridge)
+        if isinstance(subject.topology.nodes.get(split_end(peer).node), LinuxBridge)
         and subject.topology.interface(end) is not None
     }
 

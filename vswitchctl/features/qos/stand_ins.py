@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from vswitchctl.model.topology import Link, Node, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Link, Node, Topology
 from vswitchctl.topology.checks.subject import Subject
 
 _SENDER: Final = "/out"
@@ -49,7 +50,7 @@ def can_receive(end: str) -> bool:
 
 def find_user(end: str) -> str:
     """Return the port group for the interface of a stand-in, and any other name unchanged."""
-    return end if can_send(end) and can_receive(end) else split_end(end)[0]
+    return end if can_send(end) and can_receive(end) else split_end(end).node
 
 
 def describe_end(end: str) -> str:

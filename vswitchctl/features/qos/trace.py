@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.packet import BROADCAST
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.model.entity_id import entity_name
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.tables import (
     QOS_FROM,
@@ -35,7 +35,7 @@ def _limit_stage(context: Context, number: int) -> Stage | None:
     cause = context.cause(number)
     if cause is None or not any(action.startswith("meter:") for action in step.actions):
         return None
-    end = entity_name(cause[0].entity)
+    end = split_entity(cause[0].entity).name
     if step.table in (STORM.id, UNKNOWN_STORM.id):
         group = "broadcast" if f"dl_dst={BROADCAST}" in step.match else "multicast"
         kind = group if step.table == STORM.id else "unknown_unicast"

@@ -19,10 +19,11 @@ from vswitchctl.features.routing.next_hop_prober import Address, address_of, pro
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
-from vswitchctl.model.topology import Topology, Uplink, split_end
+from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.infrastructure import infrastructure
@@ -166,7 +167,7 @@ def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]
     local_addresses = {
         (interface.network, text.partition("/")[0])
         for end, interface in topology.endpoints().items()
-        if (hosts.get(split_end(end)[0]) or stored.home) == host
+        if (hosts.get(split_end(end).node) or stored.home) == host
         for text in interface.ip
     }
     local_macs = {

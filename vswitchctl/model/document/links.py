@@ -53,12 +53,6 @@ class Link(Entity):
         return self.ends, self.ends[::-1]
 
 
-def split_end(end: str) -> tuple[str, str]:
-    """Split 'web1:eth0' into node and interface. The interface is empty for a plain node name."""
-    node, _, interface = end.partition(":")
-    return node, interface
-
-
 def link_name(link: Link) -> str:
     """Return the name of a link, such as 'br-a--br-b'. The order of the link's ends does not matter."""
     return "--".join(sorted(link.ends))

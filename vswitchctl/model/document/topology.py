@@ -23,7 +23,7 @@ from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.hosts import Host
 from vswitchctl.model.document.interfaces import Interface
-from vswitchctl.model.document.links import Link, link_name, split_end
+from vswitchctl.model.document.links import Link, link_name
 from vswitchctl.model.document.networks import Network, Tenant
 from vswitchctl.model.document.nodes import (
     Bridge,
@@ -48,6 +48,7 @@ from vswitchctl.model.document.value_types import (
 )
 from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import split_end
 
 MAX_TRUNK_INTERFACES = 20_000
 """The maximum number of VLAN interfaces that `trunk: all` may generate in one topology."""
@@ -365,7 +366,7 @@ def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
     """Yield (local endpoint, peer endpoint, link) for each link that is attached to the node."""
     for link in topology.links:
         for end, peer in link.ways:
-            if split_end(end)[0] == node:
+            if split_end(end).node == node:
                 yield end, peer, link
 
 

@@ -19,7 +19,8 @@ from vswitchctl.model.document.placement import (
     remote_switches,
 )
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.topology import Group, Link, Topology, link_name, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Group, Link, Topology, link_name
 
 Acls = Mapping[str, Sequence[Rule]]
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.model.entity_id import entity_name
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.state.owner import Owner
 
 MAX_LISTED_QUEUES = 4
@@ -31,7 +31,7 @@ class Guarantee(NamedTuple):
     owner: Owner
 
     def __str__(self) -> str:
-        return f"{entity_name(self.owner.entity)} at least {rate_text(self.rate)}"
+        return f"{split_entity(self.owner.entity).name} at least {rate_text(self.rate)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,10 @@ from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
-from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move, split_end
+from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 from vswitchctl.topology.similar_names import suggest_name
@@ -98,7 +99,7 @@ def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
     ]
     if not matches:
         ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
-        names = ends if ":" in text else {split_end(end)[0] for end in ends}
+        names = ends if ":" in text else {split_end(end).node for end in ends}
         raise unknown_vm(intent, text) or NotFound(
             f"'{text}' is not the name of a VM, a namespace or one of their interfaces",
             suggest_name(text, names, "the endpoints are:")
@@ -109,7 +110,7 @@ def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
     choices = [
         name
         for name, (stored, end) in by_name.items()
-        if type(stored.topology.nodes[split_end(end)[0]]) is not Vm or carrier_of(name) not in by_name
+        if type(stored.topology.nodes[split_end(end).node]) is not Vm or carrier_of(name) not in by_name
     ]
     if len(choices) > 1:
         raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")

@@ -8,7 +8,7 @@ from ipaddress import ip_interface
 from typing import Any, Final, Literal
 
 from vswitchctl.diagnostics.verification.view import line_of
-from vswitchctl.model.entity_id import Section, entity_name
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
 from vswitchctl.model.state.conntrack import FROM_PORT
 from vswitchctl.model.state.intent import Stored
@@ -128,7 +128,7 @@ class Attribution:
         )  # fmt: skip
 
     def _explain_drop(self, drop: DroppedPacket) -> dict[str, Any]:
-        entity = entity_name(drop.entity)
+        entity = split_entity(drop.entity).name
         if Section.ACLS.has(entity) and drop.rule:
             return {"acl": Section.ACLS.name_of(entity), "rule": drop.rule, "line": drop.source}
         interface = self._topology.interface(drop.interface) if drop.table in _DIRECTIONS else None

@@ -19,8 +19,9 @@ from typing import Final
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.derived import derived
-from vswitchctl.model.topology import EndpointNode, Interface, Topology, split_end
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool, strip_prefix_length
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.topology import EndpointNode, Interface, Topology
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool
 
 Taken = Mapping[tuple[str, str], str]
 """Maps a network name and an IP address to the MAC address that uses the IP address.
@@ -247,7 +248,7 @@ class _PreviousAddresses:
             renamed = (
                 (name, former_interface)
                 for name, former_interface in self._former.endpoints().items()
-                if split_end(name)[0] not in self._now.nodes
+                if split_end(name).node not in self._now.nodes
             )
             self._by_mac = {
                 (former_interface.network, self._former.endpoint_mac(name)): former_interface.ip

@@ -13,6 +13,7 @@ from ipaddress import IPv4Address, IPv6Address
 from itertools import chain
 
 from vswitchctl.errors import Conflict
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Namespace, Topology, Tun
 from vswitchctl.topology.addresses.ranges import AddressSequence, Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
@@ -28,11 +29,6 @@ NO_ADDRESS_LEFT = "no address is left"
 
 The same text is recorded as the reason when a VM's NIC is rejected for lack of an address.
 """
-
-
-def strip_prefix_length(text: str) -> str:
-    """Return the address without its prefix length."""
-    return text.partition("/")[0]
 
 
 class NamedAddresses:

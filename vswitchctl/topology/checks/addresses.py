@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 
 from vswitchctl.model.document.spellings import as_numbers
-from vswitchctl.model.topology import Namespace, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Namespace
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
@@ -62,7 +63,7 @@ def bond_hint(end: str, other: str) -> str:
     address to all NICs of an active-backup bond, unless fail_over_mac is set ("Bonding Driver Options" in
     Documentation/networking/bonding.rst).
     """
-    if split_end(end)[0] != split_end(other)[0]:
+    if split_end(end).node != split_end(other).node:
         return ""
     return (
         " (for a bond inside the VM or namespace, set the bonding option fail_over_mac=active, so that "

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, split_end
-from vswitchctl.topology.addresses.pools import strip_prefix_length
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject

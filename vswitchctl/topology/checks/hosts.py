@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.model.document.placement import UDP_PORTS, placement, tunnel_ends
-from vswitchctl.model.topology import Bridge, Host, Overlay, Spanning, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, Host, Overlay, Spanning
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path
 
@@ -51,7 +52,7 @@ def check_links_between_hosts(subject: Subject) -> Iterator[Issue]:
         if overlays:
             yield from _check_overlay_link(wired)
             continue
-        host_a, host_b = (node_hosts.get(split_end(end)[0]) for end in wired.link.ends)
+        host_a, host_b = (node_hosts.get(split_end(end).node) for end in wired.link.ends)
         if host_a is None or host_b is None:
             continue
         yield from (

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -22,7 +23,6 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
     link_name,
-    split_end,
 )
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path, shown

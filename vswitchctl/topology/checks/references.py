@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.document.used_keys import endpoint_references
-from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.similar_names import list_some
@@ -204,7 +205,7 @@ def check_endpoints_exist(subject: Subject) -> Iterator[Issue]:
     The data model marks the keys that hold these references with the option `refers_to_endpoint`.
     """
     for path, end in endpoint_references(subject.topology):
-        node = split_end(end)[0]
+        node = split_end(end).node
         if node not in subject.topology.nodes:
             yield from subject.unknown("nodes", node, path)
         elif end != node and subject.topology.interface(end) is None:

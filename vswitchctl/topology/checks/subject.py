@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
-from vswitchctl.model.entity_id import entity_id, entity_section
+from vswitchctl.model.entity_id import entity_id, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     EndpointNode,
     Group,
@@ -28,7 +29,6 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
     Vm,
-    split_end,
 )
 from vswitchctl.topology.document import Severity
 from vswitchctl.topology.graph.partitions import Partitions
@@ -155,7 +155,7 @@ class Subject:
 
     def lacks(self, section: str) -> bool:
         """Return whether a malformed entry was dropped from a topology section, such as 'nodes'."""
-        return any(entity_section(entity) == section for entity in self.broken)
+        return any(split_entity(entity).section == section for entity in self.broken)
 
     def suggestion(self, name: str, known: Collection[str], introduction: str) -> str:
         self._guesses += 1

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
-from vswitchctl.model.topology import split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.vm_references import VmName, named_ends, parse_reference
@@ -27,7 +27,7 @@ def endpoint_issues(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     if name:
         yield from reference_issues(subject, name, path)
         yield from check_no_port_number(name, path)
-    elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end)[0]):
+    elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end).node):
         yield unknown_endpoint(subject, end, path, subject.topology.networks)
 
 

@@ -10,6 +10,7 @@ from typing import Final, Literal
 from vswitchctl.distribution import GRAPHVIZ, install_remedy
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section, interface_id
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -25,7 +26,6 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
     link_name,
-    split_end,
 )
 from vswitchctl.topology.drawing.marks import (
     NEUTRAL,
@@ -217,7 +217,7 @@ def _edge_statements(drawing: Drawing) -> Iterator[str]:
     switches = drawing.switches()
     loops = drawing.loop_links()
     for link in drawing.topology.links:
-        a, b = (split_end(end)[0] for end in link.ends)
+        a, b = (split_end(end).node for end in link.ends)
         if b in switches and a not in switches:
             a, b = b, a
         if a in switches and b in switches:
@@ -256,7 +256,7 @@ def _access_link_attributes(drawing: Drawing, link: Link, node_name: str) -> str
     """
     node = drawing.topology.nodes[node_name]
     status = drawing.of(Section.LINKS.id(link_name(link)))
-    interface = next((split_end(end)[1] for end in link.ends if split_end(end)[0] == node_name), "")
+    interface = next((split_end(end).interface for end in link.ends if split_end(end).node == node_name), "")
     has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1
     text = _in_small_font(interface) if has_several_interfaces else ""
     label = f"<{_with_white_background(text + _format_status(status))}>" if text or status else ""

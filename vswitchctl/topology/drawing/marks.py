@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 import networkx as nx
 
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -20,7 +21,6 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
     link_name,
-    split_end,
 )
 
 PALETTE: Final = ("#0072B2", "#D55E00", "#009E73", "#AA4499", "#B8860B", "#56B4E9", "#882255", "#6A7B00")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, NamedTuple
 
-from vswitchctl.model.topology import EndpointNode, Link, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import EndpointNode, Link, Topology
 from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.change_set import topology_change_set
 from vswitchctl.topology.editing.line_ends import BYTE_ORDER_MARK
@@ -118,7 +119,7 @@ def _file_part(stored: Topology, in_file: Topology) -> Topology:
         and not getattr(in_file.nodes.get(name), "standalone", False)
     }
     nodes = {name: node for name, node in stored.nodes.items() if name not in outside}
-    links = (link for link in stored.links if outside.isdisjoint(split_end(end)[0] for end in link.ends))
+    links = (link for link in stored.links if outside.isdisjoint(split_end(end).node for end in link.ends))
     return stored.model_copy(update={"nodes": nodes, "links": tuple(links)})
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import Any
 
-from vswitchctl.model.topology import split_end
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.editing.matching import as_list, fingerprint
 from vswitchctl.topology.editing.written_values import carry_over
 from vswitchctl.topology.short_forms.bridge_keys import KEY
@@ -56,7 +56,7 @@ def _interface_end(link: Data) -> str:
 
 
 def _endpoint_of(link: Data) -> str:
-    return split_end(_interface_end(link))[0]
+    return split_end(_interface_end(link)).node
 
 
 def _identities(links: list[Data]) -> list[tuple[str, int]]:
@@ -82,7 +82,7 @@ def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> t
     bridges = dict[str, str]()
     long_links = []
     for link in links:
-        name = split_end(_interface_end(link))[1]
+        name = split_end(_interface_end(link)).interface
         if link.keys() == {"ends"} and ":" in link["ends"][0] and name in interfaces:
             bridges[name] = link["ends"][1]
         else:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.text.control_characters import escape_document, needs_escaping
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
@@ -55,7 +56,7 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
     for name, attributes in nodes.items():
         graph.add_node(name, **attributes)
     for number, link in enumerate(links):
-        a, b = (split_end(end)[0] for end in link["ends"])
+        a, b = (split_end(end).node for end in link["ends"])
         graph.add_edge(a, b, key=number, **link, **{ORDER: number})
     return graph
 

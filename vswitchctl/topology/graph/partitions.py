@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from vswitchctl.model.topology import LinuxBridge, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.graph.paths import Hop, LinkIndex
 
@@ -93,7 +94,7 @@ class Partitions:
         for end, switch in self._links.attached.get(network, {}).items():
             number = part(switch)
             if number is not None:
-                partitions[number].update((split_end(end)[0], switch))
+                partitions[number].update((split_end(end).node, switch))
         for name in self._linux.get(network, ()):
             partitions[part(name) or 0].add(name)
         return tuple(sorted(map(frozenset, partitions.values()), key=sorted))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 
-from vswitchctl.model.topology import Link, Topology, Uplink, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Link, Topology, Uplink
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_of

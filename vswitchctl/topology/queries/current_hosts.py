@@ -17,6 +17,7 @@ from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.model.topology import (
@@ -31,7 +32,6 @@ from vswitchctl.model.topology import (
     link_name,
     links_of,
     may_move,
-    split_end,
 )
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.topology.graph.partitions import Partitions
@@ -112,7 +112,7 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
         if first.partition(":")[0] not in moves_by_node and second.partition(":")[0] not in moves_by_node:
             continue
         for end, switch in link.ways:
-            node = split_end(end)[0]
+            node = split_end(end).node
             if node not in moves_by_node:
                 continue
             host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
@@ -252,13 +252,13 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
     incoming_ends = set[str]()
     for link in topology.links:
         for end, switch in link.ways:
-            node = topology.nodes.get(split_end(end)[0])
-            if not isinstance(node, Vm) or split_end(end)[0] in here.nodes:
+            node = topology.nodes.get(split_end(end).node)
+            if not isinstance(node, Vm) or split_end(end).node in here.nodes:
                 continue
             bridge = stand_in(switch, host)
             if bridge is not None:
                 links.append(link.model_copy(update={"ends": (end, bridge)}))
-                nodes[split_end(end)[0]] = node
+                nodes[split_end(end).node] = node
                 incoming_ends.add(end)
     if not incoming_ends:
         return here, frozenset()

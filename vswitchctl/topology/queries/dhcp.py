@@ -14,7 +14,8 @@ from typing import Final, NamedTuple
 from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.lease_time import DEFAULT_LEASE_TIME
 from vswitchctl.model.document.node_index import index_nodes
-from vswitchctl.model.topology import Interface, Network, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Interface, Network, Topology
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_addresses
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
@@ -82,7 +83,7 @@ def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
 def build_reservation(end: str, interface: Interface, mac: str) -> Reservation:
     """Return the DHCP reservation of an interface, without checking that its host name is unique."""
     addresses = tuple(ip_interface(text).ip for text in interface.ip)
-    return Reservation(end, host_name(split_end(end)[0]), mac, addresses, interface.dhcp)
+    return Reservation(end, host_name(split_end(end).node), mac, addresses, interface.dhcp)
 
 
 def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]:
@@ -90,7 +91,7 @@ def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]
     name_owners = dict[str, str]()
     unique = []
     for entry in entries:
-        node = split_end(entry.end)[0]
+        node = split_end(entry.end).node
         unique.append(entry if name_owners.setdefault(entry.name, node) == node else entry._replace(name=""))
     return tuple(unique)
 

@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from vswitchctl.model.document.mirrors import Mirror
 from vswitchctl.model.document.node_index import index_nodes
-from vswitchctl.model.topology import Interface, PortGroup, Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Interface, PortGroup, Topology
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
@@ -88,4 +89,4 @@ def find_nodes_for_mirror_checks(topology: Topology) -> set[str]:
     for attached in wires(topology).attached.values():
         representatives = dict(zip(attached.values(), attached, strict=True)).values()
         ends.update(representatives if sensors.isdisjoint(attached) else attached)
-    return {split_end(end)[0] for end in ends}
+    return {split_end(end).node for end in ends}

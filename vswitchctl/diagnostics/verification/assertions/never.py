@@ -32,7 +32,7 @@ from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES
 from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.model.document.assertions import Assertion, Selector
-from vswitchctl.model.entity_id import parent_name
+from vswitchctl.model.entity_id import split_entity
 
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"
@@ -185,7 +185,7 @@ def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
     if is_forged:
         causes.append(Cause("port security lets the sender use that source address", sender.entity))
     if way.entity:
-        causes.append(Cause(f"router '{parent_name(way.entity)}' forwards it", way.entity))
+        causes.append(Cause(f"router '{split_entity(way.entity).parent}' forwards it", way.entity))
     if example.is_relayed:
         causes.append(Cause("an exit host or a router outside the topology can send it back in"))
     summary = f"{sender.name} reaches {receiver.name} with {example.text}"

@@ -20,7 +20,8 @@ from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 
@@ -96,7 +97,7 @@ def _judge(
         else "the target gets no new connections"
     )
     service = f"{IPv4Address(checked.target.address)}:{checked.port}"
-    target_host = daemons(topology).get(split_end(checked.target.end)[0]) or host
+    target_host = daemons(topology).get(split_end(checked.target.end).node) or host
     return view(
         health=Health.DOWN,
         reason=f"{subject} fails its health check on host {host}: "

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from vswitchctl.model.document.nodes import NODE_KINDS
-from vswitchctl.model.topology import split_end
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.formats.attributed_graph import Edge
 from vswitchctl.topology.formats.foreign_attributes import INLINE_INTERFACE_KEYS, ORDER
 from vswitchctl.topology.formats.graph_import.costs import WEIGHT_ATTRIBUTES, weights
