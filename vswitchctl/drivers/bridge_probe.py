@@ -56,7 +56,10 @@ def find_dropped_versions(
             sender.send(frame)
         deadline = time.monotonic() + timeout
         forwards = False
-        while frames and (remaining := deadline - time.monotonic()) > 0:
+        while frames:
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                break
             receiver.settimeout(remaining)
             try:
                 received = receiver.recv(128)

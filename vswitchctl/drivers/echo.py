@@ -21,13 +21,11 @@ ROUND_INTERVAL: Final = scaled(0.05)
 REPEAT_ROUNDS: Final = 4
 """An unanswered echo request is sent again after this many polling intervals."""
 
+# The socket options for path MTU discovery, and their value `PROBE` (see ip(7) and ipv6(7)). With `PROBE`,
+# the kernel never fragments a packet and ignores the cached path MTU.
 IP_MTU_DISCOVER = 10
 IPV6_MTU_DISCOVER = 23
 PROBE = 3
-"""The socket options for path MTU discovery, and their value `PROBE` (see ip(7) and ipv6(7)).
-
-With `PROBE`, the kernel never fragments a packet and ignores the cached path MTU.
-"""
 
 REPLY: Final = {4: 0, 6: 129}
 """The ICMP type of an echo reply for each IP version (RFC 792, and RFC 4443 section 4)."""
@@ -50,7 +48,10 @@ def ping_addresses(sizes: Mapping[str, int]) -> dict[str, PingResult]:
             for key in selector.get_map().values():
                 key.data.send(repeat=number % REPEAT_ROUNDS == 0)
             end = time.monotonic() + ROUND_INTERVAL
-            while selector.get_map() and (remaining := end - time.monotonic()) > 0:
+            while selector.get_map():
+                remaining = end - time.monotonic()
+                if remaining <= 0:
+                    break
                 for key, _ in selector.select(remaining):
                     key.data.receive()
                     if key.data.result.whole:

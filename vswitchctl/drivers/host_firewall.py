@@ -75,9 +75,9 @@ def bridge_commands(firewalls: list[Firewall], bridge: str, version: int) -> lis
         "firewalld": f"firewall-cmd --permanent --zone=trusted --change-interface={bridge} && {RELOAD}",
         "Docker": f"{iptables} -I DOCKER-USER -i {bridge} -o {bridge} -j ACCEPT",
     }
-    return [commands[name] for name in firewalls] or [
-        f"{iptables} -I FORWARD -i {bridge} -o {bridge} -j ACCEPT"
-    ]
+    if not firewalls:
+        return [f"{iptables} -I FORWARD -i {bridge} -o {bridge} -j ACCEPT"]
+    return [commands[name] for name in firewalls]
 
 
 def exit_commands(firewalls: list[Firewall], device: str, versions: list[int]) -> list[str]:

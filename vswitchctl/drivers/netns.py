@@ -102,7 +102,9 @@ def find_processes(namespaces: Iterable[str]) -> dict[str, dict[int, str]]:
         with suppress(OSError):  # The namespace no longer exists.
             by_inode[run_in_namespace(name, Path("/proc/thread-self/net/dev").stat).st_ino] = name
     processes: dict[str, dict[int, str]] = {}
-    for process in Path("/proc").glob("[0-9]*") if by_inode else ():
+    if not by_inode:
+        return processes
+    for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # The process has ended.
             inode = (process / "net/dev").stat().st_ino
             if inode in by_inode:

@@ -52,9 +52,8 @@ def set_link_dns(index: int, dns: LinkDns) -> None:
 def read_link_dns(index: int) -> LinkDns:
     """Return the servers and the domain that a device has now. Raises ApplyError."""
     # The output has the form 'Link 7 (office): 10.0.0.2 fd00::2'.
-    servers, domains = (
-        _resolvectl(name, str(index)).partition("):")[2].split() for name in ("dns", "domain")
-    )
+    servers = _resolvectl("dns", str(index)).partition("):")[2].split()
+    domains = _resolvectl("domain", str(index)).partition("):")[2].split()
     return LinkDns(tuple(servers), " ".join(domain.removeprefix("~") for domain in domains))
 
 

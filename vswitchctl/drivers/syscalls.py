@@ -21,12 +21,10 @@ MS_SHARED = 1 << 20
 HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET
 """The clone(2) flags that create the Linux namespaces of a simulated host."""
 
+# The numbers on all architectures but Alpha and MIPS (include/uapi/asm-generic/unistd.h). glibc has functions
+# for these calls only since version 2.36.
 _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_PIDFD_OPEN = 434
-"""The numbers on all architectures but Alpha and MIPS (include/uapi/asm-generic/unistd.h).
-
-glibc has functions for these calls only since version 2.36.
-"""
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 

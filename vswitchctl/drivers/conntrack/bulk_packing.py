@@ -17,12 +17,10 @@ from vswitchctl.runtime.memo import function_cache
 
 Columns = dict[str, Sequence[int]]
 
+# The ICMP types of echo requests and echo replies (RFC 792, and RFC 4443 section 4). Pings are the only ICMP
+# connections that can be copied to another host.
 ECHO_REQUEST_TYPES = {"icmp": 8, "icmpv6": 128}
 ECHO_REPLY_TYPES = {"icmp": 0, "icmpv6": 129}
-"""The ICMP types of echo requests and echo replies (RFC 792, and RFC 4443 section 4).
-
-Pings are the only ICMP connections that can be copied to another host.
-"""
 
 UNSUPPORTED_PROTOCOL = "because connections with the protocol {} cannot be transferred to another host"
 
@@ -44,17 +42,17 @@ class Shape(NamedTuple):
 
 
 def group_by_shape(
-    connections: Iterable[Connection], untold: Callable[[Connection], str] = lambda _: ""
+    connections: Iterable[Connection], find_problem: Callable[[Connection], str] = lambda _: ""
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
     """Group connections by binary format, so that each group can be encoded in bulk.
 
-    Unsupported connections are skipped and counted. The callback `untold` can reject further connections by
-    returning an error message.
+    Unsupported connections are skipped and counted. The callback `find_problem` can reject further
+    connections by returning an error message.
     """
     shapes = defaultdict[Shape, list[Connection]](list)
     untransferable = Counter[str]()
     for connection in connections:
-        reason = _unsupported_reason(connection) or untold(connection)
+        reason = _unsupported_reason(connection) or find_problem(connection)
         if reason:
             untransferable[reason] += 1
         else:

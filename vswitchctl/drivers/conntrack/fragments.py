@@ -8,13 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+# The default and the lowest allowed value of Open vSwitch's minimum IPv4 fragment size. Conntrack rejects
+# smaller fragments, except for the last fragment of a packet. Both sizes include the IP header.
 DEFAULT_MIN_FRAGMENT_BYTES = 1200
 LOWEST_MIN_FRAGMENT_BYTES = 400
-"""The default and the lowest allowed value of Open vSwitch's minimum IPv4 fragment size.
-
-Conntrack rejects smaller fragments, except for the last fragment of a packet. Both sizes include the IP
-header.
-"""
 
 _DATAPATH = "netdev@ovs-netdev"
 

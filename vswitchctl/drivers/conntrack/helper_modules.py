@@ -22,12 +22,13 @@ def missing_helper_modules(root: Path = Path("/")) -> frozenset[str]:
 
     `root` is the directory that contains /proc and /sys.
     """
-    return frozenset(
-        module
-        for helper in HELPERS
-        for module in helper.modules
-        if not (root / "sys/module" / module).is_dir() and not _is_loadable(module, root)
-    )
+    missing = set()
+    for helper in HELPERS:
+        for module in helper.modules:
+            is_loaded = (root / "sys/module" / module).is_dir()
+            if not is_loaded and not _is_loadable(module, root):
+                missing.add(module)
+    return frozenset(missing)
 
 
 def _is_loadable(module: str, root: Path) -> bool:

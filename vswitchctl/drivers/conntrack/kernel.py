@@ -34,19 +34,14 @@ from vswitchctl.model.state.conntrack import UDP_TIMEOUT, Connection
 from vswitchctl.pipeline.actions import size
 from vswitchctl.pipeline.layout import Layout, Part
 
-CTA, TUPLE, IP, PROTO, INFO, TCP, NAT, PORTS = (
-    attribute_numbers(kind)
-    for kind in (
-        ct.nfct_msg,
-        ct.nfct_msg.cta_tuple,
-        ct.nfct_msg.cta_tuple.cta_ip,
-        ct.nfct_msg.cta_tuple.cta_proto,
-        ct.nfct_msg.cta_protoinfo,
-        ct.nfct_msg.cta_protoinfo.cta_protoinfo_tcp,
-        ct.nfct_msg.cta_nat,
-        ct.nfct_msg.cta_nat.cta_protonat,
-    )
-)
+CTA = attribute_numbers(ct.nfct_msg)
+TUPLE = attribute_numbers(ct.nfct_msg.cta_tuple)
+IP = attribute_numbers(ct.nfct_msg.cta_tuple.cta_ip)
+PROTO = attribute_numbers(ct.nfct_msg.cta_tuple.cta_proto)
+INFO = attribute_numbers(ct.nfct_msg.cta_protoinfo)
+TCP = attribute_numbers(ct.nfct_msg.cta_protoinfo.cta_protoinfo_tcp)
+NAT = attribute_numbers(ct.nfct_msg.cta_nat)
+PORTS = attribute_numbers(ct.nfct_msg.cta_nat.cta_protonat)
 
 IDLE_TIMEOUTS = {"tcp": 432000, "udp": UDP_TIMEOUT, "icmp": 30, "icmpv6": 30}
 """The idle timeout of a conntrack entry in seconds, for each protocol.
@@ -88,11 +83,9 @@ def _send_requests(
     channel: Channel, shapes: Mapping[Shape, Sequence[Connection]], zone: int, *, create: bool
 ) -> list[tuple[Connection, int]]:
     """Send a request for each connection, and return the refused connections with their error numbers."""
-    requests = [
-        request
-        for shape, members in shapes.items()
-        for request in _encode_requests(shape, members, zone, create)
-    ]
+    requests = []
+    for shape, members in shapes.items():
+        requests += _encode_requests(shape, members, zone, create)
     results = zip(chain.from_iterable(shapes.values()), channel.run(requests), strict=True)
     return [(connection, error.errno or 0) for connection, error in results if error is not None]
 
@@ -123,9 +116,8 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
     if shape.labelled:
         body += _attribute(CTA["CTA_LABELS"], *slot(16, "labels"))
     if shape.protocol == "tcp":
-        flags = bytes(
-            [LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS]
-        )  # The two bytes are the value and the mask of struct nf_ct_tcp_flags.
+        # The two bytes are the value and the mask of struct nf_ct_tcp_flags.
+        flags = bytes([LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS])
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),
@@ -133,9 +125,8 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
         ]
         body += _nested(CTA["CTA_PROTOINFO"], *_nested(INFO["CTA_PROTOINFO_TCP"], *tcp))
     kind = NFNL_SUBSYS_CTNETLINK << 8 | ct.IPCTNL_MSG_CT_NEW
-    head = HEADER.pack(
-        20 + size(body), kind, NLM_F_REQUEST | NLM_F_ACK | (NLM_F_CREATE if create else 0), 0, 0
-    )
+    request_flags = NLM_F_REQUEST | NLM_F_ACK | (NLM_F_CREATE if create else 0)
+    head = HEADER.pack(20 + size(body), kind, request_flags, 0, 0)
     family = bytes([socket.AF_INET if shape.version == 4 else socket.AF_INET6, 0, 0, 0])
     layout = Layout([head + family, *body], list(columns))
     return list(layout.many(list(columns.values()), len(members)))
@@ -148,7 +139,8 @@ def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
     net/netfilter/nf_nat_core.c).
     """
     side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-    port = "low" if shape.protocol in ECHO_REQUEST_TYPES else port
+    if shape.protocol in ECHO_REQUEST_TYPES:
+        port = "low"  # NAT rewrites the ICMP identifier in place of a port.
     address_bytes, version = (4, "V4") if shape.version == 4 else (16, "V6")
     address = slot(address_bytes, f"back_{side}")
     number = slot(2, f"back_{port}")

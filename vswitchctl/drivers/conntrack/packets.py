@@ -71,8 +71,9 @@ def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeho
     needs_renewal = placeholders and shape.protocol == "tcp" and not shape.nat
     if needs_renewal:
         first, second = second, first
+    extra_mark = CARRIED if needs_renewal else 0
     columns: Columns = {
-        "mark": [connection.mark | CARRIED * needs_renewal for connection in members],
+        "mark": [connection.mark | extra_mark for connection in members],
         "labels": [connection.labels for connection in members],
         **tuple_columns("first", first),
         **tuple_columns("second", second),
@@ -91,10 +92,9 @@ def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[
 
     Return (size of the actions in bytes, template).
     """
-    mark_actions = [
-        set_field(f.CT_MARK, Var("mark")),
-        *([set_field(f.CT_LABEL, Var("labels"))] * shape.labelled),
-    ]
+    mark_actions = [set_field(f.CT_MARK, Var("mark"))]
+    if shape.labelled:
+        mark_actions.append(set_field(f.CT_LABEL, Var("labels")))
     commit_action = ct(zone, commit=True, force=True, execute=[*_nat(shape), *mark_actions])
     # Apply NAT to a copy of the packet, because the following actions need the original headers.
     actions = [clone(commit_action) if shape.nat else commit_action, *_set_tuple(shape, "second"), ct(zone)]
@@ -145,7 +145,8 @@ def _frame(shape: Shape) -> list[Part]:
     if shape.protocol in ECHO_REQUEST_TYPES:
         body: list[Part] = [*high, *checksum, *low, bytes(2)]
     else:
-        body = [*low, *high, rest, *checksum, bytes(2 * (shape.protocol == "tcp"))]
+        urgent_pointer = bytes(2) if shape.protocol == "tcp" else b""
+        body = [*low, *high, rest, *checksum, urgent_pointer]
     address_bytes = 4 if shape.version == 4 else 16
     addresses = [*slot(address_bytes, "first_source"), *slot(address_bytes, "first_destination")]
     if shape.version == 4:

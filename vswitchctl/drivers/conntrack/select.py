@@ -73,8 +73,8 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
     To process a diff of two dumps, pass the added lines as `lines` and the removed lines as `gone`. Raises
     ValueError if a line is invalid.
     """
-    (old, previously_skipped) = _parse_open_connections(gone)
-    (new, skipped) = _parse_open_connections(lines)
+    old, previously_skipped = _parse_open_connections(gone)
+    new, skipped = _parse_open_connections(lines)
     previous = set(old)
     open_keys = {_key(connection) for connection in new} if old else set()
     ended = tuple(connection for connection in old if _key(connection) not in open_keys)

@@ -52,13 +52,12 @@ class ZoneLimits:
 
         The count includes only connections that were opened while the zone had a limit.
         """
-        return {
-            int(zone): ZoneCount(int(count), int(limit))
-            for group in _groups(zones)
-            for zone, limit, count in _LINE.findall(
-                self._appctl("dpctl/ct-get-limits", self._datapath, _zone_list(group))
-            )
-        }
+        counts = {}
+        for group in _groups(zones):
+            output = self._appctl("dpctl/ct-get-limits", self._datapath, _zone_list(group))
+            for zone, limit, count in _LINE.findall(output):
+                counts[int(zone)] = ZoneCount(int(count), int(limit))
+        return counts
 
     def limit(self, limits: Mapping[int, int]) -> None:
         """Set the maximum number of connections for each given zone, without closing any connection."""

@@ -182,9 +182,8 @@ def _answer_associations(
             entries |= {address: bytes(8) for address in requested if address not in granted}
         header = association.iaid + (timers if granted else bytes(8))
         body = b"".join(_option(IA_ADDRESS, address.packed + times) for address, times in entries.items())
-        yield _option(
-            association.code, header[: _IA_HEADER_BYTES[association.code]] + (body or _status(NO_ADDRESSES))
-        )
+        header = header[: _IA_HEADER_BYTES[association.code]]  # An IA_TA has no timers.
+        yield _option(association.code, header + (body or _status(NO_ADDRESSES)))
 
 
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
@@ -194,7 +193,8 @@ def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Ite
     list.
     """
     for addresses in reserved:
-        yield from [address for address in addresses if address in named] or addresses[-1:]
+        requested = [address for address in addresses if address in named]
+        yield from requested or addresses[-1:]
 
 
 def _parse_association(code: int, value: bytes) -> Association:

@@ -36,9 +36,9 @@ MAX_PENDING_REQUESTS: Final = 256
 MAX_REPLY_BYTES: Final = 65535
 WARNING_INTERVAL: Final = 60.0
 
+# The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2).
 CLIENT_PORT = 546
 SERVER_PORT = 547
-"""The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
 DHCP6_MESSAGES: Final = (
     *frames.require(bpf.LOAD_HALF, frames.ETHERTYPE, frames.IPV6),
@@ -83,7 +83,8 @@ class Dhcp6Proxy:
     def _forward(self, mac: bytes, frame: bytes) -> None:
         client = Client(mac, frame[frames.IPV6_SOURCE : frames.IPV6_SOURCE + 16])
         datagram = frame[frames.IPV6_PAYLOAD :]
-        request = messages.parse_request(datagram[frames.UDP_HEADER : int.from_bytes(datagram[4:6])])
+        udp_length = int.from_bytes(datagram[4:6])
+        request = messages.parse_request(datagram[frames.UDP_HEADER : udp_length])
         self._reservations.refresh()
         if request is None or not self._reservations.subnets:
             return
@@ -96,7 +97,8 @@ class Dhcp6Proxy:
         self._current_relay().sendto(forwarded, (ALL_SERVERS, SERVER_PORT))
         self._pending[token] = client, request, reserved
         if len(self._pending) > MAX_PENDING_REQUESTS:
-            del self._pending[next(iter(self._pending))]
+            oldest_token = next(iter(self._pending))
+            del self._pending[oldest_token]
 
     def _reply(self, relay: socket.socket) -> None:
         try:

@@ -98,8 +98,11 @@ def refusal_code(request: bytes) -> int | None:
     if query_type in _META_TYPES or query_class != _CLASS_IN or len(request) > MAX_QUERY_BYTES:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
-    if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
-        # Refuse a DNS query that contains any record other than EDNS, such as a TSIG signature.
+    # Refuse a DNS query that contains any record other than EDNS, such as a TSIG signature.
+    expected_additionals = 1 if rest else 0
+    if answers or authorities or additionals != expected_additionals:
+        return REFUSED
+    if rest and not _is_edns_record(rest):
         return REFUSED
     return None
 
@@ -167,6 +170,7 @@ class QueryLimit:
                     "The VMs of %s send more than %d DNS queries per second, so the DNS relay refuses some "
                     "queries. Find the VM that sends the queries, or give the network its own resolver."
                 ),
-                *(self._network, MAX_QUERY_RATE),
+                self._network,
+                MAX_QUERY_RATE,
             )
         return False

@@ -128,17 +128,22 @@ class Relay(asyncio.DatagramProtocol):
         if not reply:
             return server_failure(query)
         learner = self._find_learner()
-        if learner is not None and learner.find_names(name := question_name(query)):
+        if learner is None:
+            return reply
+        name = question_name(query)
+        if learner.find_names(name):
             self._limit.charge(reply)
             await learner.learn(name, reply)
         return reply
 
     def _addresses(self) -> list[str]:
-        return [
-            address
-            for text in self._resolvers.read_text().split()
-            for address in (host_resolvers() if text == "host" else [text])
-        ]
+        addresses = []
+        for text in self._resolvers.read_text().split():
+            if text == "host":
+                addresses += host_resolvers()
+            else:
+                addresses.append(text)
+        return addresses
 
     async def _ask(self, query: bytes, client: Any) -> None:
         reply = await self._resolve(query, self._udp)
@@ -152,8 +157,12 @@ class Relay(asyncio.DatagramProtocol):
         """
         with closing(writer):
             try:
-                while is_request(request := await read_message(reader)):
-                    write_message(writer, self._refusal(request) or await self._resolve(request, self._tcp))
+                while True:
+                    request = await read_message(reader)
+                    if not is_request(request):
+                        return
+                    reply = self._refusal(request) or await self._resolve(request, self._tcp)
+                    write_message(writer, reply)
                     await asyncio.wait_for(writer.drain(), TCP_TIMEOUT)
             except (OSError, EOFError):  # Stop if dnsmasq disconnects or the connection times out.
                 return

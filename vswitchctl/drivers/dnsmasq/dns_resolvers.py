@@ -117,7 +117,8 @@ class Resolvers:
         # Before accepting NXDOMAIN or an empty reply, wait for the resolvers with a higher priority.
         for attempt, deadline in deadlines:
             await race.wait(attempt, deadline - time.monotonic(), unless=has_records)
-            if attempt.done() and (reply := attempt.result()) and _is_conclusive(reply):
+            reply = attempt.result() if attempt.done() else None
+            if reply and _is_conclusive(reply):
                 return
 
 
@@ -163,7 +164,8 @@ class _Race:
             attempt.cancel()
 
     def _replies(self) -> list[bytes]:
-        return [reply for attempt in self._attempts if attempt.done() and (reply := attempt.result())]
+        results = [attempt.result() for attempt in self._attempts if attempt.done()]
+        return [reply for reply in results if reply]
 
 
 def _is_conclusive(reply: bytes) -> bool:

@@ -118,10 +118,11 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in outdated.values()} - failures.keys())
+            only_clients_changed = all(
+                _differ_in_clients(current.get(name), spec) for name, spec in outdated.items()
+            )
             # The new keeper needs this lock before it stops the old one, and then finds both pidfiles.
-            if failures or not all(
-                _differ_in_clients(current.get(name), outdated[name]) for name in outdated
-            ):
+            if failures or not only_clients_changed:
                 self._wake_keeper()
         self._running = {} if failures else services
         return failures

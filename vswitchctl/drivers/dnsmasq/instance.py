@@ -47,9 +47,9 @@ UNPRIVILEGED_UID: Final = 65534
 The UID owns no files (DEFAULT_OVERFLOWUID in linux/highuid.h).
 """
 
+# The module and the pidfile of the keeper process, which restarts dnsmasq instances that exit.
 KEEPER: Final = "vswitchctl.drivers.dnsmasq.keeper"
 KEEPER_PIDFILE: Final = "keeper.pid"
-"""The module and the pidfile of the keeper process, which restarts dnsmasq instances that exit."""
 
 FORMER_KEEPER_PIDFILE: Final = "former-keeper.pid"
 """The keeper of an earlier daemon relays DNS queries until the new keeper has loaded and stops it."""
@@ -62,12 +62,17 @@ LOG_COMMAND: Final = "journalctl -t dnsmasq"
 
 START_TIMEOUT: Final = scaled(20.0)
 
-SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
-    *("dnsmasq.conf", "reservations", "options", "names", "resolvers"),
-)
+SETTINGS = "dnsmasq.conf"
+RESERVATIONS = "reservations"
+OPTIONS = "options"
+NAMES = "names"
+RESOLVERS = "resolvers"
+
 NAME_RULES = "name-rules"
+"""The file with the input of the DNS relay."""
+
 NAME_PROBLEM = "name-problem"
-"""The files with the input of the DNS relay, and with the reason why it cannot store learned addresses."""
+"""The file with the reason why the DNS relay cannot store learned addresses."""
 
 DEVICE: Final = "eth0"
 """The name of the network interface on which dnsmasq listens inside its namespace.
@@ -331,11 +336,13 @@ class Instance:
             _IPV6_FORWARDING.write_text("1")
         command = [
             program,
-            *(f"--conf-file={self.directory / SETTINGS}", f"--pid-file={self.pidfile}"),
+            f"--conf-file={self.directory / SETTINGS}",
+            f"--pid-file={self.pidfile}",
             f"--dhcp-hostsfile={self.directory / RESERVATIONS}",
             f"--dhcp-optsfile={self.directory / OPTIONS}",
             f"--addn-hosts={self.directory / NAMES}",
-            *(f"--user={_user().pw_name}", f"--group={grp.getgrgid(_user().pw_gid).gr_name}"),
+            f"--user={_user().pw_name}",
+            f"--group={grp.getgrgid(_user().pw_gid).gr_name}",
         ]
         try:
             result = subprocess.run(

@@ -48,7 +48,9 @@ class Keeper:
         self._directory = directory
         self._log = RestartLog(directory)
         self._changed = asyncio.Event()
+        # The PID and the pidfd of each running dnsmasq, by namespace.
         self._watched: dict[str, tuple[int, int]] = {}
+        # The number of recent restarts and the time of the last one, by namespace.
         self._attempts: dict[str, tuple[int, float]] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
@@ -109,7 +111,8 @@ class Keeper:
             # Read dnsmasq's PID again under the lock, in case the daemon was just restarting dnsmasq.
             with lock_directory(self._directory):
                 pid = instance.pid
-        if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
+        watched_pid, _ = self._watched.get(name, (0, 0))
+        if pid is not None and pid == watched_pid:
             return
         self._stop_watching(name)
         if pid is None:

@@ -46,7 +46,10 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
                 with suppress(OSError):
                     query_socket.sendto(_QUERY, (addresses[namespace], _DNS_PORT))
             deadline = time.monotonic() + timeout / _ATTEMPTS
-            while waiting and (events := selector.select(deadline - time.monotonic())):
+            while waiting:
+                events = selector.select(deadline - time.monotonic())
+                if not events:
+                    break
                 for event, _ in events:
                     selector.unregister(waiting.pop(event.data))
         return opened - waiting.keys()

@@ -13,10 +13,10 @@ from urllib.parse import quote
 
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, Lookup, NameRules, covering_patterns
 
+# Each name of a network's rules has an equal share of answers, so that no name displaces another one.
 MAX_PER_NAME = 4096
 MAX_PER_NETWORK = 16384
 MIN_PER_NAME = 16
-"""Each name of a network's rules has an equal share of answers, so that no name displaces another one."""
 
 REFRESH_SLACK: Final = 60.0
 """An answer that extends a lifetime by fewer seconds is ignored, so that repeated lookups change no flows."""
@@ -49,7 +49,10 @@ class Lookups:
     def add(self, lookup: Lookup) -> set[Key]:
         """Store an answer, and return the entries that were added, extended or displaced."""
         changed = set()
-        for pattern in self.patterns_of(lookup.name) or self._shares.keys() & {UNLISTED}:
+        patterns = self.patterns_of(lookup.name)
+        if not patterns and UNLISTED in self._shares:
+            patterns = [UNLISTED]
+        for pattern in patterns:
             share = self._shares[pattern]
             known = share.get(lookup.value)
             if known is not None and lookup.expires < known.expires + REFRESH_SLACK:
@@ -58,16 +61,19 @@ class Lookups:
             share[lookup.value] = lookup
             changed.add((pattern, lookup.value))
             if len(share) > self._limit:
-                changed.add((pattern, share.pop(next(iter(share))).value))
+                oldest = share.pop(next(iter(share)))
+                changed.add((pattern, oldest.value))
         return changed
 
     def get(self, key: Key) -> Lookup | None:
-        lookup = self._shares.get(key[0], {}).get(key[1])
+        pattern, value = key
+        lookup = self._shares.get(pattern, {}).get(value)
         return lookup if lookup is not None and lookup.expires > time.monotonic() else None
 
     def aliased_by(self, name: str) -> set[str]:
         """Return the names whose CNAME records lead to this name. A client may query it directly."""
-        return {lookup.name for pattern in self._shares if (lookup := self.get((pattern, f"{name}.")))}
+        aliases = [self.get((pattern, f"{name}.")) for pattern in self._shares]
+        return {lookup.name for lookup in aliases if lookup}
 
     def items(self) -> Iterator[tuple[str, Lookup]]:
         """Yield each unexpired answer with its pattern."""

@@ -78,5 +78,8 @@ class NameFlows:
 
     def _apply(self, add: FlowTable, remove: Iterable[FlowKey]) -> None:
         keys = list(remove)
-        if (add or keys) and (refused := self._openflow.apply(self._bridge, add, keys)):
+        if not add and not keys:
+            return
+        refused = self._openflow.apply(self._bridge, add, keys)
+        if refused:
             raise ApplyError(f"bridge '{self._bridge}' refused a flow: {refused[0].message}")

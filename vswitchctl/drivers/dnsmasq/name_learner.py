@@ -153,17 +153,18 @@ class NameLearner:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._wake.wait(), max(0.0, next_check - time.monotonic()))
             self._wake.clear()
-            self._installing, self._installed = self._installed, asyncio.Event()
+            self._installing = self._installed
+            self._installed = asyncio.Event()
             changed = self._changed
             self._changed = set()
             if changed:
                 found = {key: self._lookups.get(key) for key in changed}
-                await self._send(
-                    NameFlows.change, {key: one.expires if one else 0.0 for key, one in found.items()}
-                )
+                expiries = {key: lookup.expires if lookup else 0.0 for key, lookup in found.items()}
+                await self._send(NameFlows.change, expiries)
             self._installing.set()
             if self._must_restore or time.monotonic() >= next_check:
-                self._must_restore, next_check = False, time.monotonic() + CHECK_INTERVAL
+                self._must_restore = False
+                next_check = time.monotonic() + CHECK_INTERVAL
                 await self._restore()
 
     async def _restore(self) -> None:

@@ -42,9 +42,13 @@ IPV6_PAYLOAD = 54
 DESTINATION_PORT = 2
 UDP_HEADER = 8
 # RFC 2131 section 2 defines the offsets of these DHCP fields.
-HTYPE, CIADDR, GIADDR, CHADDR, COOKIE, OPTIONS = (
-    IPV4_PAYLOAD + UDP_HEADER + offset for offset in (1, 12, 24, 28, 236, 240)
-)
+_DHCP_MESSAGE = IPV4_PAYLOAD + UDP_HEADER
+HTYPE = _DHCP_MESSAGE + 1
+CIADDR = _DHCP_MESSAGE + 12
+GIADDR = _DHCP_MESSAGE + 24
+CHADDR = _DHCP_MESSAGE + 28
+COOKIE = _DHCP_MESSAGE + 236
+OPTIONS = _DHCP_MESSAGE + 240
 
 ARP = 0x0806
 IPV4 = 0x0800
@@ -180,8 +184,10 @@ def _check_dhcp_type() -> Iterator[Line]:
 
 
 _VERDICTS: Final[tuple[Line, ...]] = (
-    *("accept", Instruction(bpf.RETURN, TC_ACT_OK)),
-    *("drop", Instruction(bpf.RETURN, TC_ACT_SHOT)),
+    "accept",
+    Instruction(bpf.RETURN, TC_ACT_OK),
+    "drop",
+    Instruction(bpf.RETURN, TC_ACT_SHOT),
 )
 
 # The BPF program is assembled in two sections, because a conditional jump can skip at most 255 instructions.

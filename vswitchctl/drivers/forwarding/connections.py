@@ -44,10 +44,10 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         for body in channel.stream(header + bytes(NFGENMSG_SIZE), "connections"):
             fields = attributes(body, NFGENMSG_SIZE)
-            if (
-                CTA_ZONE in fields
-                or (original := _parse(fields[CTA_TUPLE_ORIG])).protocol == socket.IPPROTO_TCP
-            ):
+            if CTA_ZONE in fields:
+                continue
+            original = _parse(fields[CTA_TUPLE_ORIG])
+            if original.protocol == socket.IPPROTO_TCP:
                 continue
             if is_outdated(original, _parse(fields[CTA_TUPLE_REPLY])):
                 key = attribute(CTA_TUPLE_ORIG | NLA_F_NESTED, fields[CTA_TUPLE_ORIG])
@@ -57,9 +57,9 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
 
 def _parse(data: bytes) -> Direction:
     parts = attributes(data, 0)
-    source, destination = (
-        ip_address(value) for _, value in sorted(attributes(parts[CTA_TUPLE_IP], 0).items())
-    )
+    addresses = attributes(parts[CTA_TUPLE_IP], 0)
+    # In both IP versions, the source has the lower attribute number.
+    source, destination = (ip_address(addresses[number]) for number in sorted(addresses))
     protocol = attributes(parts[CTA_TUPLE_PROTO], 0)
     port = int.from_bytes(protocol.get(CTA_PROTO_DST_PORT, b""))
     return Direction(source, destination, protocol[CTA_PROTO_NUM][0], port)

@@ -20,13 +20,13 @@ class Listener(NamedTuple):
 
 def find_listeners(addresses: Collection[IPv4Address | IPv6Address]) -> set[Listener]:
     """Return the TCP and UDP sockets that receive the packets for one of these addresses."""
-    return {
-        listener
-        for protocol in LISTENING_STATES
-        for file in (protocol, f"{protocol}6")
-        for address, listener in _read(protocol, file)
-        if address.is_unspecified or address in addresses
-    }
+    listeners = set()
+    for protocol in LISTENING_STATES:
+        for file in (protocol, f"{protocol}6"):
+            for address, listener in _read(protocol, file):
+                if address.is_unspecified or address in addresses:
+                    listeners.add(listener)
+    return listeners
 
 
 def _read(protocol: str, file: str) -> Iterator[tuple[IPv4Address | IPv6Address, Listener]]:

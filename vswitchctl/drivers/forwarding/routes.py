@@ -27,12 +27,14 @@ from vswitchctl.drivers.netlink.message import (
     request,
 )
 from vswitchctl.drivers.netlink.parse import attributes, parse_address
+from vswitchctl.model.identifiers import strip_prefix_length
 
 Address = IPv4Address | IPv6Address
 
 PROTOCOL: Final = 119
 """The protocol number of these routes and proxy entries, by which a routing daemon can import the routes."""
 
+# The structures and constants of linux/rtnetlink.h and linux/neighbour.h.
 RTMSG = struct.Struct("=8BI")
 NEXT_HOP = struct.Struct("=HBBi")
 NDMSG = struct.Struct("=BxxxiHBB")
@@ -48,7 +50,6 @@ NDA_DST = 1
 NDA_PROTOCOL = 12
 NTF_PROXY = 0x08
 NUD_PERMANENT = 0x80
-"""The structures and constants of linux/rtnetlink.h and linux/neighbour.h."""
 
 FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 _U32: Final = struct.Struct("=I")
@@ -83,7 +84,7 @@ def find_way_out(destination: Address) -> WayOut:
         fields = attributes(body, RTMSG.size)
         indexes = set(_device_indexes(fields)) if RTMSG.unpack_from(body)[7] == RTN_UNICAST else set()
         addresses = {
-            ip_address(address.text.partition("/")[0])
+            ip_address(strip_prefix_length(address.text))
             for address in map(parse_address, channel.dump(rtnl.RTM_GETADDR))
             if address.index in indexes and address.scope == RT_SCOPE_UNIVERSE
         }
@@ -154,18 +155,19 @@ def set_proxies(wanted: Set[tuple[int, Address]]) -> None:
     """Let the host reply to ARP and neighbour discovery for these addresses, each with an ifindex."""
     with closing(Channel(0)) as channel:
         entries = channel.dump_by(_dump_request(rtnl.RTM_GETNEIGH, NDMSG.pack(0, 0, 0, NTF_PROXY, 0)))
-        is_ours = {
-            (NDMSG.unpack_from(body)[1], ip_address(fields[NDA_DST])): fields.get(NDA_PROTOCOL)
-            == bytes([PROTOCOL])
-            for body in entries
-            for fields in (attributes(body, NDMSG.size),)
-        }
+        is_ours: dict[tuple[int, Address], bool] = {}
+        for body in entries:
+            fields = attributes(body, NDMSG.size)
+            _, index, _, _, _ = NDMSG.unpack_from(body)
+            address = ip_address(fields[NDA_DST])
+            is_ours[index, address] = fields.get(NDA_PROTOCOL) == bytes([PROTOCOL])
         stale = [entry for entry, ours in is_ours.items() if ours and entry not in wanted]
         channel.run([_proxy_request(rtnl.RTM_DELNEIGH, 0, *entry) for entry in stale])
         flags = NLM_F_CREATE | NLM_F_REPLACE
         additions = [_proxy_request(rtnl.RTM_NEWNEIGH, flags, *entry) for entry in wanted - is_ours.keys()]
-        for error in filter(None, channel.run(additions)):
-            raise error
+        for error in channel.run(additions):
+            if error is not None:
+                raise error
 
 
 def _proxy_request(kind: int, flags: int, index: int, address: Address) -> bytes:

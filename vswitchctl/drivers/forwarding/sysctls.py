@@ -12,9 +12,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+# Both values mean that vswitchctl has turned forwarding on.
+# The second value also says that vswitchctl has raised `accept_ra` of the device from 1 to 2.
 OURS = 2
 OURS_WITH_ACCEPT_RA = 3
-"""The second value also says that vswitchctl has raised `accept_ra` of the device from 1 to 2."""
 
 ACCEPT_RA_ALWAYS: Final = 2
 

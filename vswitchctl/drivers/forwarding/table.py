@@ -69,7 +69,11 @@ class Table:
             return False
         self._contents = ""
         _nft("-f", "-", script=f"{_DELETE}table inet {NAME} {{\n{contents}\n}}\n")
-        self._generation, self._listing, self._contents = read_generation(), _list_table(), contents
+        generation = read_generation()
+        listing = _list_table()
+        self._generation = generation
+        self._listing = listing
+        self._contents = contents
         return True
 
     def is_intact(self) -> bool:

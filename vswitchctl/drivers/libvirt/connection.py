@@ -32,19 +32,15 @@ from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
+# The keepalive interval, and the number of unanswered probes after which the connection is closed. The values
+# are the defaults of virsh.
 KEEPALIVE_INTERVAL: Final = int(scaled(5))
 KEEPALIVE_COUNT: Final = 3
-"""The keepalive interval, and the number of unanswered probes after which the connection is closed.
 
-The values are the defaults of virsh.
-"""
-
+# The first and the longest delay in seconds between attempts to connect to libvirt. The delay doubles after
+# each attempt. Polling is necessary because no event announces a restart of libvirtd.
 MIN_RETRY_INTERVAL = 0.25
 MAX_RETRY_INTERVAL = 5.0
-"""The first and the longest delay in seconds between attempts to connect to libvirt.
-
-The delay doubles after each attempt. Polling is necessary because no event announces a restart of libvirtd.
-"""
 
 _PAUSED_FOR_MIGRATION: Final = (
     libvirt.VIR_DOMAIN_EVENT_SUSPENDED,
@@ -321,10 +317,13 @@ class Connection:
             read_all = self._all_dirty
             dirty = self._dirty
             starting = self._starting
-            self._all_dirty, self._dirty, self._starting = False, set(), False
             leaving = self._leaving
+            refresh_number = self._refreshes
+            self._all_dirty = False
+            self._dirty = set()
+            self._starting = False
             self._leaving = set()
-            self._answered, refresh_number = False, self._refreshes
+            self._answered = False
         state = self._mark_paused(leaving)
         has_left = state is not self.told
         if has_left:
@@ -343,9 +342,9 @@ class Connection:
                 self._asked.intersection_update(names)
                 self._coming.intersection_update(names)
         else:
-            self._publish(
-                self._read(dirty | self._find_started_domains() if starting else dirty, None), is_new=has_left
-            )
+            if starting:
+                dirty = dirty | self._find_started_domains()
+            self._publish(self._read(dirty, None), is_new=has_left)
         with self._wake:
             self._refreshed = refresh_number
             self._wake.notify_all()
@@ -398,10 +397,11 @@ class Connection:
         if readers is not None:
             readers.close()
         # A callback keeps its connection open, even after `close`.
-        steps = self._unsubscribers
+        unsubscribers = self._unsubscribers
         self._unsubscribers = []
         self._networks = None
-        for step in () if connection is None else (*steps, connection.close):
+        steps = [] if connection is None else [*unsubscribers, connection.close]
+        for step in steps:
             try:
                 step()
             except libvirt.libvirtError as error:
@@ -425,24 +425,25 @@ class Connection:
             for uuid, domain in self.told.domains.items()
             if uuid in leaving and domain.runs
         }
-        return (
-            replace(self.told, domains={**self.told.domains, **paused_domains})
-            if paused_domains
-            else self.told
-        )
+        if not paused_domains:
+            return self.told
+        return replace(self.told, domains={**self.told.domains, **paused_domains})
 
-    def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
+    def _read(self, uuids: Collection[str], existing: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        The optional argument `there` lists all existing domains, so that deleted domains can be removed from
-        the cache.
+        The optional argument `existing` has the names of all domains by UUID, so that deleted domains can be
+        removed from the cache.
         """
         cached = self.told.domains
-        domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
+        if existing is None:
+            domains = dict(cached)
+        else:
+            domains = {uuid: cached[uuid] for uuid in existing if uuid in cached}
         if self._readers is None:
             return self.told
         results, pending = self._readers.read(uuids)
-        for uuid, name in (there or {}).items():
+        for uuid, name in (existing or {}).items():
             if uuid in pending and uuid not in domains:
                 domains[uuid] = placeholder_domain(self.uri, uuid, name)
         for uuid, domain in results.items():
@@ -469,9 +470,9 @@ class Connection:
     def _find_started_domains(self) -> set[str]:
         """Return the UUIDs of the domains that have started since they were last read."""
         running = self._connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
-        return {running_domain.UUIDString() for running_domain in running} - {
-            domain.uuid for domain in self.told.domains.values() if domain.active
-        }
+        running_now = {handle.UUIDString() for handle in running}
+        known_to_run = {domain.uuid for domain in self.told.domains.values() if domain.active}
+        return running_now - known_to_run
 
     def _read_networks(self) -> dict[str, LibvirtNetwork]:
         """Read libvirt's networks, or return the cached networks if libvirt cannot list them."""

@@ -23,9 +23,9 @@ from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
+# libvirt refuses to refresh a pool while a parallel migration creates a volume, so a refresh is retried.
 POOL_TIMEOUT: Final = scaled(10.0)
 POOL_RETRY_INTERVAL: Final = 0.2
-"""libvirt refuses to refresh a pool while a parallel migration creates a volume, so a refresh is retried."""
 
 
 class DiskCopy(NamedTuple):
@@ -64,7 +64,9 @@ def plan_disk_copies(domain: Any, destination: Callable[[], Any], *, overwrite: 
 
 def delete_incomplete_copies(domain: Any, destination: Callable[[], Any], copies: Iterable[DiskCopy]) -> None:
     """Delete the volumes that a failed migration has created, if the VM is active only on this host."""
-    for copy in (copy for copy in copies if copy.is_new):
+    for copy in copies:
+        if not copy.is_new:
+            continue
         try:
             active_vms = destination().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
             has_stayed = domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
@@ -90,20 +92,20 @@ def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
             continue
         pool = source.get("pool")
         if pool:
-            if not Pools(connection).shares(pool, volume := source.attrib["volume"]):
-                yield (
-                    target,
-                    connection.storagePoolLookupByName(pool).storageVolLookupByName(volume).path(),
-                    pool,
-                )
+            volume = source.attrib["volume"]
+            if not Pools(connection).shares(pool, volume):
+                path = connection.storagePoolLookupByName(pool).storageVolLookupByName(volume).path()
+                yield target, path, pool
         elif disk.get("type") != "file":
             raise UserError(
                 f"cannot copy disk {target}, because vswitchctl cannot tell whether the hosts share a disk "
                 f"of the type '{disk.get('type')}'",
                 "choose the disks yourself: virsh migrate --live --copy-storage-all --migrate-disks DISKS",
             )
-        elif (path := source.get("file")) and not is_shared(path):
-            yield target, path, ""
+        else:
+            path = source.get("file")
+            if path and not is_shared(path):
+                yield target, path, ""
 
 
 def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:

@@ -21,7 +21,14 @@ from vswitchctl.drivers.libvirt.migrate import migrate
 from vswitchctl.drivers.libvirt.migration_job import abort
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
+from vswitchctl.model.state.domains import (
+    Addresses,
+    Domain,
+    LibvirtNetwork,
+    ObservedDomains,
+    Transport,
+    VifKey,
+)
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 from vswitchctl.runtime.time_scale import scaled
@@ -80,20 +87,24 @@ class LibvirtDriver:
         """
         states = tuple(connection.told for connection in self._connections)
         with self._lock:
+            cached_states, _ = self._cache
             # Comparing with `is` is enough, because each change in libvirt creates a new LibvirtState object.
-            if len(states) != len(self._cache[0]) or any(
-                state is not cached_state for state, cached_state in zip(states, self._cache[0], strict=True)
-            ):
+            is_current = len(states) == len(cached_states) and all(
+                state is cached for state, cached in zip(states, cached_states, strict=True)
+            )
+            if not is_current:
                 self._cache = (states, self._assemble(states))
             return self._cache[1]
 
     def _assemble(self, states: Sequence[LibvirtState]) -> ObservedDomains:
         uris = [connection.uri for connection in self._connections]
-        return ObservedDomains(
-            tuple(domain for state in states for _, domain in sorted(state.domains.items())),
-            tuple(network for state in states for _, network in sorted(state.networks.items())),
-            {uri: state.silent for uri, state in zip(uris, states, strict=True) if state.silent},
-        )
+        domains: list[Domain] = []
+        networks: list[LibvirtNetwork] = []
+        for state in states:
+            domains += [state.domains[uuid] for uuid in sorted(state.domains)]
+            networks += [state.networks[uuid] for uuid in sorted(state.networks)]
+        silent = {uri: state.silent for uri, state in zip(uris, states, strict=True) if state.silent}
+        return ObservedDomains(tuple(domains), tuple(networks), silent)
 
     @property
     def uris(self) -> tuple[str, ...]:
@@ -214,8 +225,13 @@ class LibvirtDriver:
 
         Return None if no migration has finished after `since`, which is a `time.monotonic` timestamp.
         """
-        records = (connection.paused.get(name) for connection in self._connections)
-        return next((record[1] for record in records if record is not None and record[0] >= since), None)
+        for connection in self._connections:
+            record = connection.paused.get(name)
+            if record is not None:
+                finished_at, downtime_ms = record
+                if finished_at >= since:
+                    return downtime_ms
+        return None
 
     def has_left(self, uuid: str) -> bool:
         """Return whether a domain has migrated to another host, or is paused in order to do so."""

@@ -19,9 +19,9 @@ from vswitchctl.model.views.vms import Belonging
 SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi", "iscsi-direct", "vstorage"})
 """The types of libvirt storage pools whose volumes other hosts can also access."""
 
+# The directories in which the system libvirt stores TPM state and UEFI variables by default.
 TPM_STATE: Final = "/var/lib/libvirt/swtpm"
 NVRAM: Final = "/var/lib/libvirt/qemu/nvram"
-"""The directories in which the system libvirt stores TPM state and UEFI variables by default."""
 
 REMEDIES: Final[Mapping[Belonging, str]] = {
     "tpm": "start the VM first, because libvirt transfers the TPM state only for a running VM",
@@ -45,7 +45,7 @@ class LocalItem(NamedTuple):
     what: str
 
 
-def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, ...]:
+def find_local_items(domain: Any, destination: Callable[[], Any]) -> tuple[LocalItem, ...]:
     """Return the disks, devices and other VM resources that a migration would leave behind.
 
     Raises UserError if snapshots or a saved memory image prevent the migration.
@@ -74,7 +74,9 @@ def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, 
     items += [*_tpms(root, domain.UUIDString()), *_nvram(root, domain.name())]
     items += [*_disks(root, pools), *_devices(root)]
     secrets = sorted({item.get("uuid") or item.get("usage") or "?" for item in root.iter("secret")})
-    items += [LocalItem("secrets", f"secret {item}") for item in secrets if not _has_secret(there, item)]
+    items += [
+        LocalItem("secrets", f"secret {item}") for item in secrets if not _has_secret(destination, item)
+    ]
     return tuple(dict.fromkeys(items))
 
 
@@ -138,15 +140,24 @@ def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
     nvram = root.find("./os/nvram")
     stateless = loader is not None and loader.get("stateless") == "yes"
     uefi = system is not None and system.get("firmware") == "efi"
-    if stateless or (nvram is None and not uefi and (loader is None or loader.get("type") != "pflash")):
+    has_flash_loader = loader is not None and loader.get("type") == "pflash"
+    has_variables = nvram is not None or uefi or has_flash_loader
+    if stateless or not has_variables:
         return
     if nvram is not None and nvram.get("type") == "network":
         return
-    source = None if nvram is None else nvram.find("source")
-    source_path = "" if source is None else source.get("file") or source.get("dev") or ""
-    path = source_path or (nvram.text or "" if nvram is not None else "").strip() or f"{NVRAM}/{name}_VARS.fd"
+    path = _nvram_path(nvram) or f"{NVRAM}/{name}_VARS.fd"
     if not is_shared(path):
         yield LocalItem("nvram", f"the UEFI variables in {path}")
+
+
+def _nvram_path(nvram: ET.Element | None) -> str:
+    """Return the path that an <nvram> element names in its <source> or in its text, or ''."""
+    if nvram is None:
+        return ""
+    source = nvram.find("source")
+    source_path = None if source is None else source.get("file") or source.get("dev")
+    return source_path or (nvram.text or "").strip()
 
 
 class Pools:
@@ -218,9 +229,9 @@ def _devices(root: ET.Element) -> Iterator[LocalItem]:
         yield LocalItem("devices", f"the host device that is passed through as NIC {mac.get('address')}")
 
 
-def _has_secret(there: Callable[[], Any], name: str) -> bool:
+def _has_secret(destination: Callable[[], Any], name: str) -> bool:
     """Return whether the destination host has a libvirt secret with the given UUID or usage ID.
 
     Raises libvirtError if the destination host does not reply.
     """
-    return any(name in (secret.UUIDString(), secret.usageID()) for secret in there().listAllSecrets())
+    return any(name in (secret.UUIDString(), secret.usageID()) for secret in destination().listAllSecrets())

@@ -17,9 +17,9 @@ from vswitchctl.runtime.time_scale import scaled
 PROGRESS_SECONDS: Final = 0.25
 """The migration's progress is polled at this interval in seconds, because libvirt has no progress event."""
 
+# A migration counts as stalled after this many passes, if its first pass ended this many seconds ago.
 STALLED_PASSES = 5
 STALLED_SECONDS = 10.0
-"""A migration counts as stalled after this many passes, if its first pass ended this many seconds ago."""
 
 MAX_THROTTLE_PERCENT: Final = 99
 """Auto-converge slows a VM down no further: max-cpu-throttle in QEMU's qapi/migration.json."""
@@ -226,9 +226,9 @@ def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
     The command needs libvirt 8.5 or later. It fails if the destination QEMU is blocked on a missing memory
     page (https://gitlab.com/qemu-project/qemu/-/issues/1052).
     """
-    options = (" --tls" if request.tls else "") + (
-        f" --migrateuri {request.transfer}" if request.transfer else ""
-    )
+    options = " --tls" if request.tls else ""
+    if request.transfer:
+        options += f" --migrateuri {request.transfer}"
     return (
         "virsh migrate --live --p2p --persistent --undefinesource --postcopy --postcopy-resume"
         f"{options} {name} {uri}"

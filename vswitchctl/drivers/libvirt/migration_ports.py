@@ -36,7 +36,10 @@ def libvirt_socket(uri: str) -> Socket | None:
 def find_libvirt_problem(uri: str) -> UserError | None:
     """Return an error if the port of the destination's libvirt accepts no connection."""
     address = libvirt_socket(uri)
-    if address is None or (error := probe_port(address, PROBE_TIMEOUT)) is None:
+    if address is None:
+        return None
+    error = probe_port(address, PROBE_TIMEOUT)
+    if error is None:
         return None
     host, port = address
     return UserError(
@@ -51,10 +54,15 @@ def check_memory_ports(transfer: str | None) -> str:
     Nothing listens on these ports before the migration, so a refused connection counts as an open port.
     """
     host, ports = _memory_ports(transfer)
-    # The last port is rarely in use, and shows that the whole range is open.
-    if not host or not (reason := _find_block((host, ports[-1]))):
+    if not host:
         return ""
-    if len(ports) > 1 and not (reason := _find_block((host, ports[0]))):
+    # The last port is rarely in use, and shows that the whole range is open.
+    reason = _find_block((host, ports[-1]))
+    if not reason:
+        return ""
+    if len(ports) > 1:
+        reason = _find_block((host, ports[0]))
+    if not reason:
         return (
             f"port {ports[-1]} of {host} is blocked, so parallel migrations and disk copies may hang; "
             f"{firewall_remedy(transfer)}"
@@ -81,7 +89,9 @@ def _memory_ports(transfer: str | None) -> tuple[str, range]:
     """Return the host of a transfer URI, or '' if it has no TCP host, and the ports that QEMU may use."""
     # libvirt also accepts the form tcp:HOST:PORT (qemuMigrationAnyParseURI).
     scheme, host, port = _split(re.sub(r"^tcp:(?!//)", "tcp://", transfer or ""))
-    return host if scheme == "tcp" else "", range(port, port + 1) if port else _configured_range()
+    tcp_host = host if scheme == "tcp" else ""
+    ports = range(port, port + 1) if port else _configured_range()
+    return tcp_host, ports
 
 
 def _configured_range() -> range:

@@ -43,9 +43,8 @@ def define(uri: str, network: ManagedLibvirtNetwork) -> None:
     refuses the change.
     """
     with _open_writable(uri, network.name) as connection:
-        existing = {candidate.name(): candidate for candidate in connection.listAllNetworks()}.get(
-            network.name
-        )
+        by_name = {candidate.name(): candidate for candidate in connection.listAllNetworks()}
+        existing = by_name.get(network.name)
         if existing is not None and not is_ours(existing.UUIDString()):
             raise name_conflict_error(network.name)
         if existing is not None and existing.UUIDString() != network.uuid:

@@ -80,7 +80,8 @@ class ReaderPool(Generic[T]):
     def _begin(self, key: str) -> Future[T]:
         self._under_way[key] = future = Future[T]()
         with self._changed:
-            (self._waiting_slow if key in self._slow else self._waiting).append((key, future))
+            queue = self._waiting_slow if key in self._slow else self._waiting
+            queue.append((key, future))
             self._changed.notify()
         return future
 
@@ -114,9 +115,13 @@ class ReaderPool(Generic[T]):
         this method before delivering the reply, because the next query may follow immediately.
         """
         with self._changed:
-            self._slow_calls -= slow
+            if slow:
+                self._slow_calls -= 1
             self._answered_at = time.monotonic()
-            (self._slow.add if time.monotonic() - began > ANSWER_TIMEOUT else self._slow.discard)(key)
+            if time.monotonic() - began > ANSWER_TIMEOUT:
+                self._slow.add(key)
+            else:
+                self._slow.discard(key)
             self._changed.notify()
 
     def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:

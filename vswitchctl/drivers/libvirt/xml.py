@@ -67,7 +67,9 @@ def read(text: str) -> ET.Element:
 def _get(node: ET.Element | None, name: str) -> str:
     """Return an XML attribute as a short, printable string, or '' if the attribute is missing."""
     value = node.get(name, "")[:_MAX_ATTRIBUTE_LENGTH] if node is not None else ""
-    return value if value.isprintable() else "".join(c if c.isprintable() else "?" for c in value)
+    if value.isprintable():
+        return value
+    return "".join(character if character.isprintable() else "?" for character in value)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ import errno
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.requests import Batch
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.changes import Change
 
 
@@ -27,8 +28,10 @@ def set_addresses(
     new = wanted - present
     # A device cannot have the same IPv6 address with two prefix lengths.
     # To change the prefix length of an IPv6 address, the old address must be deleted first.
-    new_ips = {address.partition("/")[0] for address in new}
-    delete_first = {address for address in stale if ":" in address and address.partition("/")[0] in new_ips}
+    new_ips = {strip_prefix_length(address) for address in new}
+    delete_first = {
+        address for address in stale if ":" in address and strip_prefix_length(address) in new_ips
+    }
     if stale:
         batch.add(change, message.promote_secondaries(index))
     for add, addresses in ((False, delete_first), (True, new), (False, stale - delete_first)):

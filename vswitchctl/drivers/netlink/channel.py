@@ -16,11 +16,11 @@ from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.runtime.time_scale import scaled
 
+# These socket options are described in netlink(7).
 SOL_NETLINK = 270
 NETLINK_CAP_ACK = 10
 NETLINK_EXT_ACK = 11
 NETLINK_GET_STRICT_CHK = 12
-"""These socket options are described in netlink(7)."""
 
 MAX_BATCH_BYTES = 32768
 """One write contains at most this many bytes of requests.

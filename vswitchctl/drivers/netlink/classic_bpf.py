@@ -65,9 +65,12 @@ def assemble(lines: Iterable[Line]) -> bytes:
         else:
             instructions.append(line)
     program = b""
-    for following, (opcode, operand, *targets) in enumerate(instructions, 1):
-        then, otherwise = (labels[label] - following if label else 0 for label in targets)
-        program += _SOCK_FILTER.pack(opcode, then, otherwise, operand)
+    for position, instruction in enumerate(instructions):
+        # A jump is encoded as the number of instructions that it skips.
+        following = position + 1
+        then = labels[instruction.then] - following if instruction.then else 0
+        otherwise = labels[instruction.otherwise] - following if instruction.otherwise else 0
+        program += _SOCK_FILTER.pack(instruction.opcode, then, otherwise, instruction.operand)
     return program
 
 

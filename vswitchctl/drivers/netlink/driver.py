@@ -40,14 +40,12 @@ from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
+# The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe. All other event
+# sources are named after network namespaces. The slash prevents name collisions, because a namespace name
+# cannot contain a slash.
 DIRECTORY = "/run/netns"
 MOUNTS = "/mounts"
 WAKE = "/wake"
-"""The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe.
-
-All other event sources are named after network namespaces. The slash prevents name collisions, because a
-namespace name cannot contain a slash.
-"""
 
 NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
 """open(2) and setns(2) report these errors if a file is missing or is not a network namespace."""
@@ -96,7 +94,7 @@ class NetlinkDriver:
         self._dirty_links: set[int] = set()
         self._assembler = Assembler()
         self._observed: ObservedNetlink | None = None
-        self._news = False
+        self._must_notify = False
         self._closing = False
         kernel.raise_file_limit()
         kernel.prepare_netns_dir()
@@ -139,7 +137,7 @@ class NetlinkDriver:
         """
         with self._lock:
             self._consume_events()
-            if self._news:
+            if self._must_notify:
                 # The kernel has reported changes, so wake the thread that calls the `on_change` callback.
                 self._wake()
             if self._dirty or self._dirty_links or self._outdated or self._observed is None:
@@ -165,7 +163,8 @@ class NetlinkDriver:
             self.read()
             changes, postponed = self._reject_while_deleting(changes)
             open_channels = set(self._host.channels)
-            work = (Remover if removal else Writer)(self._host, self._filters, progress or (lambda _: None))
+            work_class = Remover if removal else Writer
+            work = work_class(self._host, self._filters, progress or (lambda _: None))
             try:
                 work.run(changes)
             finally:
@@ -262,8 +261,8 @@ class NetlinkDriver:
                     return
                 self._drain_wake_pipe()
                 self._consume_events(ready)
-                must_notify = self._news
-                self._news = False
+                must_notify = self._must_notify
+                self._must_notify = False
             if must_notify:
                 self._on_change()
 
@@ -319,17 +318,19 @@ class NetlinkDriver:
         if self._host.channels[name].drain(look):
             self._mark(name)
             self._filters.forget_all()
-        self._news = self._news or not links <= self._dirty_links
+        self._must_notify = self._must_notify or not links <= self._dirty_links
         self._dirty_links |= links
 
     def _forget_changed_filters(self, kind: int, body: bytes) -> None:
-        if kind in FILTER_EVENTS and (index := changed_device(body)) is not None:
-            self._news = self._filters.forget(index) or self._news
+        if kind in FILTER_EVENTS:
+            index = changed_device(body)
+            if index is not None and self._filters.forget(index):
+                self._must_notify = True
         elif kind == rtnl.RTM_DELLINK:
             self._filters.forget(parse_link_header(body)[1])
 
     def _mark(self, name: str) -> None:
-        self._news = self._news or name not in self._dirty
+        self._must_notify = self._must_notify or name not in self._dirty
         self._dirty.add(name)
 
     def _invalidate_changed(self, changes: Sequence[Change], namespaces: set[str]) -> None:
@@ -475,7 +476,8 @@ class NetlinkDriver:
         }
         self._host.names.clear()
         self._host.names.update(dict.fromkeys(self._foreign))
-        for name in (name for name, identity in named.items() if identity is None):
+        unmounted = [name for name, identity in named.items() if identity is None]
+        for name in unmounted:
             owner = self._host.marked(name)
             if owner is not None:
                 self._host.names[name] = owner

@@ -6,9 +6,9 @@ import os
 import select
 from typing import Protocol
 
+# epoll reports READABLE if a socket has data, and URGENT if the mount table has changed (proc(5)).
 READABLE = select.EPOLLIN
 URGENT = select.EPOLLPRI
-"""epoll reports READABLE if a socket has data, and URGENT if the mount table has changed (proc(5))."""
 
 
 class _File(Protocol):

@@ -43,7 +43,8 @@ def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]
         mac = fields.get(_NDA["NDA_LLADDR"])
         if master and mac:
             with suppress(OSError):  # The device has just been deleted.
-                port, bridge = map(socket.if_indextoname, (index, int.from_bytes(master, sys.byteorder)))
+                port = socket.if_indextoname(index)
+                bridge = socket.if_indextoname(int.from_bytes(master, sys.byteorder))
                 if port not in owned:
                     macs[bridge][mac.hex(":")] = port
     return macs

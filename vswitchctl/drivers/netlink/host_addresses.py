@@ -34,11 +34,11 @@ from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import ROOT, HostPortSpec
 
+# These routing constants are defined in linux/rtnetlink.h.
 RT_SCOPE_HOST = 254
 RT_TABLE_LOCAL = 255
 RTNH_F_ONLINK = 4
 RTA_EXPIRES: Final = 23
-"""These routing constants are defined in linux/rtnetlink.h."""
 
 TICKS_PER_SECOND: Final = 100
 """The number of clock ticks per second (USER_HZ).
@@ -104,7 +104,8 @@ def restore_host_addresses(
         if index in root_devices.by_index
     }
     retained_indexes = set[int]()
-    for device in list(root_devices.links.values()) if ports else ():
+    devices = list(root_devices.links.values()) if ports else []
+    for device in devices:
         port = root_devices.by_index.get(ports.get(host_port(device.name), 0))
         if port is None or port.owner is None or device.owner is not None:
             continue
@@ -184,7 +185,7 @@ def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
 def _select_routes(bodies: Sequence[bytes], index: int) -> Iterator[bytes]:
     """Yield the routes through the device `index`, except cached routes and routes in the local table."""
     for body in bodies:
-        family, *_, table, _, _, _, flags = ROUTE.unpack_from(body)
+        family, _, _, _, table, _, _, _, flags = ROUTE.unpack_from(body)
         if family in (socket.AF_INET, socket.AF_INET6) and table != RT_TABLE_LOCAL:
             route_attributes = attributes(body, ROUTE.size)
             if not flags & RTM_F_CLONED and index in _output_devices(route_attributes):

@@ -82,7 +82,8 @@ class HostFilters:
     def end_redirects(self, indexes: Iterable[int]) -> None:
         """Drop the frames that these devices exchange with other devices by redirects, in both directions."""
         for index in indexes:
-            if isinstance(redirect := self._filters(index).ours, Redirect):
+            redirect = self._filters(index).ours
+            if isinstance(redirect, Redirect):
                 ends = filter(None, (index, redirect.ifindex))  # A deleted target has the ifindex 0.
                 self._set(dict.fromkeys(ends, HostFilter.ALL))
 
@@ -126,12 +127,10 @@ class HostFilters:
         Changing a filter causes netlink events, which would trigger a needless reconciliation. To prevent
         that, the callback `take_events` must drain the event queue.
         """
-        if (
-            self._last_verified is not None
-            and self._last_verified[0] is root
-            and self._last_verified[1] == foreign
-        ):
-            return Repair()
+        if self._last_verified is not None:
+            verified_root, verified_foreign = self._last_verified
+            if verified_root is root and verified_foreign == foreign:
+                return Repair()
         needs = self._needs(root, foreign, self._filters)
         wrong = [need for need in needs if _diagnose_filters(need, self._filters(need.link.index))[0]]
         if not wrong:

@@ -28,18 +28,17 @@ from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H
 from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses, Redirect
 
+# The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle.
 PRIORITY = 1
 HANDLE = 0x76
-"""The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle."""
 
+# The tc handles of the clsact qdisc and of its ingress and egress hooks (linux/pkt_sched.h). The handle of
+# the ingress hook also works with an `ingress` qdisc.
 QDISC_HANDLE = 0xFFFF0000
 INGRESS_HOOK = 0xFFFFFFF2
 EGRESS_HOOK = 0xFFFFFFF3
-"""The tc handles of the clsact qdisc and of its ingress and egress hooks (linux/pkt_sched.h).
 
-The handle of the ingress hook also works with an `ingress` qdisc.
-"""
-
+# The tc attribute types and action codes from linux/rtnetlink.h and linux/pkt_cls.h.
 TCA_KIND = 1
 TCA_OPTIONS = 2
 TCA_CHAIN = 11
@@ -55,7 +54,6 @@ TC_ACT_OK = 0
 TC_ACT_SHOT = 2
 TC_ACT_STOLEN = 4
 TC_ACT_UNSPEC = 0xFFFFFFFF
-"""The tc attribute types and action codes from linux/rtnetlink.h and linux/pkt_cls.h."""
 
 TCA_MIRRED_PARMS = 2
 TCA_EGRESS_REDIR = 1
@@ -189,7 +187,9 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
 def _our_kind(body: bytes) -> IngressFilter | None:
     options = _our_options(body)
     program = _our_program(options)
-    return _KINDS.get(program) or (OwnAddresses(program) if program else _our_redirect(options))
+    if not program:
+        return _our_redirect(options)
+    return _KINDS.get(program) or OwnAddresses(program)
 
 
 def _our_options(body: bytes) -> Mapping[int, bytes]:
@@ -211,7 +211,8 @@ def _our_redirect(options: Mapping[int, bytes]) -> Redirect | None:
     """Return the target of vswitchctl's redirecting filter, or None for any other filter."""
     if options.get(TCA_BPF_OPS) != _MATCH_ALL or TCA_BPF_FLAGS in options:
         return None
-    action = attributes(attributes(options.get(TCA_BPF_ACT, b""), 0).get(FIRST_ACTION, b""), 0)
+    actions = attributes(options.get(TCA_BPF_ACT, b""), 0)
+    action = attributes(actions.get(FIRST_ACTION, b""), 0)
     if action.get(TCA_ACT_KIND) != b"mirred\0":
         return None
     parameters = attributes(action[TCA_ACT_OPTIONS], 0)[TCA_MIRRED_PARMS]

@@ -36,26 +36,26 @@ The limit leaves enough room for vswitchctl's ownership tag. That tag consists o
 MNT_DETACH = 2
 """This flag requests a lazy unmount, as described in umount2(2)."""
 
+# These flags are described in inotify(7).
 IN_MOVED_FROM = 0x40
 IN_MOVED_TO = 0x80
 IN_CREATE = 0x100
 IN_DELETE = 0x200
 IN_NONBLOCK = os.O_NONBLOCK
 IN_CLOEXEC = os.O_CLOEXEC
-"""These flags are described in inotify(7)."""
 
+# These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h.
 SIOCGIFINDEX = 0x8933
 SIOCETHTOOL = 0x8946
 ETHTOOL_GTXCSUM = 0x16
 ETHTOOL_STXCSUM = 0x17
-"""These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h."""
 
+# These ioctl numbers and flags are defined in linux/if_tun.h.
 TUNSETIFF = 0x400454CA
 TUNSETPERSIST = 0x400454CB
 TUNSETOWNER = 0x400454CC
 IFF_TUN = 0x0001
 IFF_NO_PI = 0x1000
-"""These ioctl numbers and flags are defined in linux/if_tun.h."""
 
 FORWARDING = (
     Path("/proc/sys/net/ipv4/conf/all/forwarding"),

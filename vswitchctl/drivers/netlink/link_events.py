@@ -42,9 +42,9 @@ def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
     if before is not None and before.tun and before.marked:
         return True
     if family == socket.AF_UNSPEC and kind == rtnl.RTM_NEWLINK:
-        return before is None or _watched_attributes(before, contents) != _watched_attributes(
-            parse_link(body), contents
-        )
+        if before is None:
+            return True
+        return _watched_attributes(before, contents) != _watched_attributes(parse_link(body), contents)
     # Ignore AF_BRIDGE events. They report changes to bridge ports, and not deleted devices.
     return family == socket.AF_UNSPEC and before is not None
 
@@ -77,11 +77,12 @@ def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
     if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
         before = contents.by_index.get(parse_link_header(body)[1])
         # Ignore changes to the MAC address or MTU of a TAP device, because the driver needs neither.
-        is_tracked = before is not None and before.kind != TAP
-        return is_tracked and before is not None and _details(before) != _details(parse_link(body))
-    return kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR) and _changes_addresses(
-        contents, kind, parse_address(body)
-    )
+        if before is None or before.kind == TAP:
+            return False
+        return _details(before) != _details(parse_link(body))
+    if kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
+        return _changes_addresses(contents, kind, parse_address(body))
+    return False
 
 
 def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bool:
@@ -100,4 +101,5 @@ def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
     The check is needed because the kernel sends repeated events for an unchanged SLAAC address.
     """
     is_cached = address.text in contents.everyones.get(address.index, frozenset())
-    return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_cached is (kind != rtnl.RTM_NEWADDR)
+    is_news = not is_cached if kind == rtnl.RTM_NEWADDR else is_cached
+    return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_news

@@ -28,6 +28,7 @@ from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, RouteSpec
 
+# These constants are defined in linux/netlink.h.
 NLMSG_ERROR = 2
 NLMSG_DONE = 3
 NLMSG_OVERRUN = 4
@@ -36,8 +37,8 @@ NLA_TYPE_MASK = 0x3FFF
 NLM_F_CAPPED = 0x100
 NLM_F_ACK_TLVS = 0x200
 NLMSGERR_ATTR_MSG = 1
-"""These constants are defined in linux/netlink.h."""
 
+# These constants are defined in linux/if_link.h, linux/rtnetlink.h, linux/ip.h and linux/pkt_sched.h.
 IFLA_INFO_KIND = 1
 IFLA_INFO_DATA = 2
 VETH_INFO_PEER = 1
@@ -59,7 +60,6 @@ RTN_LOCAL = 2
 TC_H_INGRESS = 0xFFFFFFF1
 RTM_F_FIB_MATCH = 0x2000
 RTM_F_CLONED = 0x200
-"""These constants are defined in linux/if_link.h, linux/rtnetlink.h, linux/ip.h and linux/pkt_sched.h."""
 
 UNFINISHED = 0x76000001
 """The Linux interface group (IFLA_GROUP) in which devices are created, and which they leave once configured.
@@ -95,7 +95,10 @@ def attribute_numbers(message: type) -> dict[str, int]:
     return {row[0]: number for number, row in enumerate(message.nla_map)}  # type: ignore[attr-defined]
 
 
-IFLA, IFA, RTA, NETNSA = (attribute_numbers(kind) for kind in (ifinfmsg, ifaddrmsg, rtmsg, nsidmsg))
+IFLA = attribute_numbers(ifinfmsg)
+IFA = attribute_numbers(ifaddrmsg)
+RTA = attribute_numbers(rtmsg)
+NETNSA = attribute_numbers(nsidmsg)
 
 
 def attribute(kind: int, payload: bytes) -> bytes:
@@ -115,13 +118,9 @@ def _u32(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("=I", value))
 
 
-def _message(kind: int, flags: int, body: bytes) -> bytes:
+def request(kind: int, flags: int, body: bytes) -> bytes:
     """Encode a netlink request. The sequence number is filled in when the request is sent."""
     return HEADER.pack(16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0) + body
-
-
-request = _message
-"""A public alias of `_message`, which encodes a netlink request."""
 
 
 def mac_bytes(mac: str) -> bytes:
@@ -173,7 +172,7 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
     outer = _new_link_attributes(name, mtu)
     if mac is not None:
         outer += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(mac))
-    return _message(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, outer + info)
+    return request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, outer + info)
 
 
 def new_bridge(name: str, mtu: int) -> bytes:
@@ -183,7 +182,7 @@ def new_bridge(name: str, mtu: int) -> bytes:
     bring the bridge up. This explicit MTU change stops the kernel from adjusting the MTU automatically
     (br_mtu_auto_adjust).
     """
-    return _message(
+    return request(
         rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new_link_attributes(name, mtu ^ 1) + _PLAIN_BRIDGE
     )
 
@@ -194,7 +193,7 @@ def disable_stp_and_snooping(name: str) -> bytes:
     Without snooping, the bridge floods multicast frames to all ports.
     """
     body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
-    return _message(rtnl.RTM_NEWLINK, 0, body)
+    return request(rtnl.RTM_NEWLINK, 0, body)
 
 
 _PLAIN_BRIDGE = _nested(
@@ -211,7 +210,7 @@ def disable_learning(name: str) -> bytes:
     """
     ageing = _nested(IFLA_INFO_DATA, _u32(IFLA_BR_AGEING_TIME, 0))
     info = _nested(IFLA["IFLA_LINKINFO"], attribute(IFLA_INFO_KIND, b"bridge\0"), ageing)
-    return _message(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + info)
+    return request(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + info)
 
 
 def set_link(
@@ -244,7 +243,7 @@ def set_link(
         body += _u32(IFLA["IFLA_MASTER"], master)
     if group is not None:
         body += _u32(IFLA["IFLA_GROUP"], group)
-    return _message(rtnl.RTM_NEWLINK, 0, body)
+    return request(rtnl.RTM_NEWLINK, 0, body)
 
 
 def disable_link_local(name: str) -> bytes:
@@ -254,7 +253,7 @@ def disable_link_local(name: str) -> bytes:
     """
     inner = _nested(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([IN6_ADDR_GEN_MODE_NONE])))
     body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _nested(IFLA["IFLA_AF_SPEC"], inner)
-    return _message(rtnl.RTM_NEWLINK, 0, body)
+    return request(rtnl.RTM_NEWLINK, 0, body)
 
 
 def promote_secondaries(index: int) -> bytes:
@@ -265,7 +264,7 @@ def promote_secondaries(index: int) -> bytes:
     """
     setting = _nested(IFLA_INET_CONF, _u32(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1))
     inner = _nested(IFLA["IFLA_AF_SPEC"], _nested(socket.AF_INET, setting))
-    return _message(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, index, 0, 0) + inner)
+    return request(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, index, 0, 0) + inner)
 
 
 def delete_group(group: int) -> bytes:
@@ -273,7 +272,7 @@ def delete_group(group: int) -> bytes:
 
     The kernel then waits for only one RCU grace period (31 ms) in total, instead of once per device.
     """
-    return _message(rtnl.RTM_DELLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _u32(IFLA["IFLA_GROUP"], group))
+    return request(rtnl.RTM_DELLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _u32(IFLA["IFLA_GROUP"], group))
 
 
 def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
@@ -289,12 +288,12 @@ def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
     packed = interface.ip.packed
     body += attribute(IFA["IFA_LOCAL"], packed) + attribute(IFA["IFA_ADDRESS"], packed)
     if not add:
-        return _message(rtnl.RTM_DELADDR, 0, body)
+        return request(rtnl.RTM_DELADDR, 0, body)
     flags = (IFA_F_NODAD if interface.version == 6 else 0) | (0 if routed else IFA_F_NOPREFIXROUTE)
     if flags:
         body += _u32(IFA["IFA_FLAGS"], flags)
     body += attribute(IFA["IFA_PROTO"], bytes([ROUTE_PROTOCOL]))
-    return _message(rtnl.RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, body)
+    return request(rtnl.RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, body)
 
 
 def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False) -> bytes:
@@ -316,15 +315,15 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
     if target.prefixlen:
         body += attribute(RTA["RTA_DST"], target.network_address.packed)
     if add:
-        return _message(rtnl.RTM_NEWROUTE, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL), body)
-    return _message(rtnl.RTM_DELROUTE, 0, body)
+        return request(rtnl.RTM_NEWROUTE, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL), body)
+    return request(rtnl.RTM_DELROUTE, 0, body)
 
 
 def delete_advertised_default_route() -> bytes:
     """Return the request that deletes one IPv6 default route learned from a router advertisement."""
     protocol = rtnl.rt_proto["ra"]
     head = ROUTE.pack(socket.AF_INET6, 0, 0, 0, RT_TABLE_MAIN, protocol, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
-    return _message(rtnl.RTM_DELROUTE, 0, head)
+    return request(rtnl.RTM_DELROUTE, 0, head)
 
 
 def new_nsid(descriptor: int) -> bytes:
@@ -333,18 +332,18 @@ def new_nsid(descriptor: int) -> bytes:
     The ID is valid only in the namespace from which the request is sent.
     """
     body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)
-    return _message(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))
+    return request(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))
 
 
 def get_nsid(descriptor: int) -> bytes:
     """Return the request that reads the ID (nsid) of a namespace. `parse_nsid` decodes the reply."""
-    return _message(rtnl.RTM_GETNSID, 0, bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor))
+    return request(rtnl.RTM_GETNSID, 0, bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor))
 
 
 def get_link(index: int) -> bytes:
     """Return the request that reads one device. `parse_link` decodes the reply."""
     body = LINK.pack(0, 0, index, 0, 0) + _u32(IFLA["IFLA_EXT_MASK"], RTEXT_FILTER_SKIP_STATS)
-    return _message(rtnl.RTM_GETLINK, 0, body)
+    return request(rtnl.RTM_GETLINK, 0, body)
 
 
 def dump(kind: int) -> bytes:

@@ -51,12 +51,7 @@ def needed_filters(
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
         if link.name in foreign.uplinks and link.marked is None:
-            is_idle = not _is_used_by_host(root, link)
-            yield (
-                NeededFilter(link, foreign.uplinks[link.name], HostFilter.ALL)
-                if is_idle
-                else NeededFilter(link, None, None)
-            )
+            yield _uplink_need(root, link, foreign.uplinks[link.name])
         elif link.is_host_side and link.group == EXIT:
             yield NeededFilter(link, None, None)  # The host routes these packets, and flows protect it.
         elif link.is_host_side:
@@ -79,7 +74,9 @@ def needed_filters(
 def _detours(root: Contents) -> Iterator[tuple[int, Redirect]]:
     """Yield the two redirects of each checksum detour. See `compiler/checksum_detour.py`."""
     inner = {root.by_index[index].owner: index for index in root.unchecksummed}
-    for link in root.by_index.values() if inner else ():
+    if not inner:
+        return
+    for link in root.by_index.values():
         if link.kind == TAP and link.marked in inner and not is_kernel_port(root, link):
             yield link.index, Redirect(inner[link.marked])
             yield inner[link.marked], Redirect(link.index)
@@ -125,6 +122,12 @@ def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
     if is_kernel_port(root, link):
         return None
     return HostFilter.ALL if _linux_bridge_of(root, link) is None else HostFilter.LINK_LOCAL
+
+
+def _uplink_need(root: Contents, link: Link, owner: Owner) -> NeededFilter:
+    if _is_used_by_host(root, link):
+        return NeededFilter(link, None, None)
+    return NeededFilter(link, owner, HostFilter.ALL)
 
 
 def _tap_need(

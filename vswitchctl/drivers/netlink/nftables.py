@@ -17,14 +17,14 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.parse import attributes, messages, parse_error
 from vswitchctl.drivers.netlink.pyroute2_calls import encode_request
 
+# These families of tables are from linux/netfilter.h.
 NFPROTO_INET: Final = 1
 NFPROTO_IPV4: Final = 2
 NFPROTO_BRIDGE: Final = 7
-"""These families of tables are from linux/netfilter.h."""
 
+# From linux/netfilter/nfnetlink.h and nf_tables.h.
 NFGENMSG_SIZE = 4
 NFTA_GEN_ID = 1
-"""From linux/netfilter/nfnetlink.h and nf_tables.h."""
 
 
 def request(message_class: type[nfgen_msg], family: int, kind: int, flags: int, **attributes: Any) -> bytes:
@@ -64,5 +64,6 @@ def send(datagram: bytes) -> OSError | None:
             except BlockingIOError:
                 return None
             for kind, flags, _, body in messages(replies):
-                if kind == NLMSG_ERROR and (error := parse_error(flags, body)):
+                error = parse_error(flags, body) if kind == NLMSG_ERROR else None
+                if error:
                     return error

@@ -51,10 +51,10 @@ from vswitchctl.runtime.memo import function_cache
 CREATED_KINDS = ("veth", "bridge")
 """The driver creates devices of these kinds."""
 
+# These attributes are defined in linux/if_link.h since Linux 4.16.
 IFLA_TUN_OWNER = 1
 IFLA_TUN_TYPE = 3
 IFLA_TUN_PERSIST = 6
-"""These attributes are defined in linux/if_link.h since Linux 4.16."""
 
 TAP = "tun"
 """The kernel reports this link kind for both TUN and TAP devices (drivers/net/tun.c)."""
@@ -245,10 +245,10 @@ def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
     older kernel and yield all global addresses.
     """
     addresses = [parse_address(body) for body in bodies]
-    has_protocols = any(address.protocol is not None for address in addresses)
-    for address in addresses:
-        if address.protocol == ROUTE_PROTOCOL if has_protocols else address.scope == RT_SCOPE_UNIVERSE:
-            yield address
+    if any(address.protocol is not None for address in addresses):
+        yield from (address for address in addresses if address.protocol == ROUTE_PROTOCOL)
+    else:
+        yield from (address for address in addresses if address.scope == RT_SCOPE_UNIVERSE)
 
 
 def parse_link_header(body: bytes) -> tuple[int, int]:
@@ -257,7 +257,8 @@ def parse_link_header(body: bytes) -> tuple[int, int]:
 
 
 def is_foreign_route(body: bytes) -> bool:
-    return body[5] != ROUTE_PROTOCOL
+    protocol = body[5]  # The field rtm_protocol of struct rtmsg.
+    return protocol != ROUTE_PROTOCOL
 
 
 def parse_route(body: bytes) -> RouteSpec | None:

@@ -153,8 +153,8 @@ def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LocatedLin
     by_owner: dict[str, list[LocatedLink]] = defaultdict(list)
     for namespace, namespace_contents in contents.items():
         for link in namespace_contents.links.values():
-            if link.kind == "veth" and (owner := link.owner) is not None:
-                by_owner[owner.text].append(LocatedLink(namespace, link))
+            if link.kind == "veth" and link.owner is not None:
+                by_owner[link.owner.text].append(LocatedLink(namespace, link))
     for ends in by_owner.values():
         ends.sort(key=lambda end: (end.namespace, end.link.name))
     return by_owner
@@ -245,9 +245,9 @@ def _assemble(
     root = contents[ROOT]
     state = NetlinkState(namespaces=_namespaces(contents, names), veths=veths.whole)
     for link in root.links.values():
-        if link.kind == "bridge" and (owner := link.owner) is not None:
+        if link.kind == "bridge" and link.owner is not None:
             state.linux_bridges[link.name] = LinuxBridgeSpec(
-                owner, link.mtu, up=link.up, stp=link.stp, multicast_snooping=link.multicast_snooping
+                link.owner, link.mtu, up=link.up, stp=link.stp, multicast_snooping=link.multicast_snooping
             )
     taps = {link.name: _bridge_of(root, link) for link in root.links.values() if link.kind == TAP}
     for name, bridge in taps.items():
@@ -290,7 +290,9 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
     Each NIC is paired with the veth interface that connects the host to that bridge.
     """
     ports = {name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner}
-    for name, link in root.links.items() if ports else ():
+    if not ports:
+        return
+    for name, link in root.links.items():
         owner = ports.get(host_port(name)) if link.owner is None and link.kind != TAP else None
         if owner is not None:
             port = root.links[host_port(name)]
@@ -324,9 +326,8 @@ def _peers(root: Contents) -> Mapping[int, set[str]]:
     peer_names = defaultdict[int, set[str]](set)
     for link in root.links.values():
         if link.kind == "veth" and link.peer_nsid is None and link.peer in root.by_index:
-            peer_names[link.master if _bridge_of(root, link) else link.index].add(
-                root.by_index[link.peer].name
-            )
+            index = link.master if _bridge_of(root, link) else link.index
+            peer_names[index].add(root.by_index[link.peer].name)
     return peer_names
 
 
@@ -361,7 +362,8 @@ def _namespaces(
         name: NamespaceSpec(owner, loopback_up=False) for name, owner in names.items() if owner is not None
     }
     for name, namespace_contents in contents.items():
-        if name != ROOT and (owner := namespace_contents.owner) is not None:
+        owner = namespace_contents.owner
+        if name != ROOT and owner is not None:
             specs[name] = NamespaceSpec(
                 owner, namespace_contents.routes, loopback_up=namespace_contents.loopback_up
             )

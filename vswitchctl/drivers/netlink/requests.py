@@ -116,9 +116,10 @@ class Work:
     def _free_group(self, namespace: str) -> int:
         contents = self.host.contents.get(namespace)
         used = {link.group for link in contents.links.values()} if contents is not None else set()
-        while (group := secrets.choice(DELETION_GROUPS)) in used:
-            continue
-        return group
+        while True:
+            group = secrets.choice(DELETION_GROUPS)
+            if group not in used:
+                return group
 
 
 def refused(change: Change, error: OSError, part: str = "") -> str:

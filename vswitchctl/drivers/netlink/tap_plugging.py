@@ -85,10 +85,13 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         name = str(change.key)
         link = _find_tap(work, name)
         mark = link.tap_mark if link is not None else None
-        if mark is None or mark[0] != change.owner:
+        if mark is None:
+            continue
+        owner, former_place = mark
+        if owner != change.owner:
             continue
         batch.add(change, message.set_link(name, group=0), DEVICE_GONE_ERRNOS)
-        former, _, settings = mark[1].partition(" ")
+        former, _, settings = former_place.partition(" ")
         bridge = work.host.link(ROOT, former) if former else None
         if link is not None and bridge is not None and bridge.kind == "bridge":
             batch.add(change, message.set_link(name, master=bridge.index), DEVICE_GONE_ERRNOS)

@@ -45,15 +45,15 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     bridges: dict[object, tuple[int, frozenset[str]]] = {}
     for change in changes:
         spec: UnderlaySpec = change.desired
-        names = [spec.device, *([str(change.key)] if spec.has_bridge else [])]
+        names = [spec.device]
+        if spec.has_bridge:
+            names.append(str(change.key))
         missing = [name for name in names if work.host.link(ROOT, name) is None]
         if missing:
             work.fail(change, f"device '{missing[0]}' does not exist yet")
             continue
         batch.add(change, message.set_link(spec.device, up=True))
-        device, *bridge_indexes = [
-            link.index for name in names if (link := work.host.link(ROOT, name)) is not None
-        ]
+        device, *bridge_indexes = [root.links[name].index for name in names]
         present = root.everyones.get(device, frozenset())
         marked = root.given.get(device, frozenset())
         set_addresses(change, device, spec.on_device - (present - marked), marked, batch)
@@ -67,9 +67,8 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     for change in work.good(change for change in changes if change.key in bridges):
         index, previous_addresses = bridges[change.key]
         for address in change.desired.addresses:
-            _delete_local_route(
-                work, change, index, address, 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
-            )
+            patience = 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
+            _delete_local_route(work, change, index, address, patience)
     work.done(len(changes))
 
 

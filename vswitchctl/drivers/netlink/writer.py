@@ -125,13 +125,13 @@ class Writer(Work):
             (error,) = channel.run([_loopback_request(spec)])
             if error is not None:
                 raise error
-            channel.nsid = self._number(descriptor)
+            channel.nsid = self._assign_nsid(descriptor)
             kernel.name_namespace(name, self.host.mark(spec.owner))
             channel.identity = kernel.identity(name)
             unfinished.pop_all()
         return channel
 
-    def _number(self, descriptor: int) -> int | None:
+    def _assign_nsid(self, descriptor: int) -> int | None:
         """Assign an ID (nsid) to a namespace, and return the ID. The ID is valid in the root namespace."""
         root = self.host.channels[ROOT]
         (error,) = root.run([message.new_nsid(descriptor)])
@@ -167,10 +167,10 @@ class Writer(Work):
                 batch.add(change, message.disable_learning(name))
             batch.add(change, message.set_link(name, alias=spec.owner.alias, mtu=spec.mtu, up=True, group=0))
         self.send(ROOT, batch)
-        self._bridges_there(changes)
+        self._record_ready_bridges(changes)
         self.done(len(changes))
 
-    def _bridges_there(self, changes: Sequence[Change]) -> None:
+    def _record_ready_bridges(self, changes: Sequence[Change]) -> None:
         """Remember which Linux bridges are ready, so that veth interfaces can be attached to them later.
 
         A bridge is not ready if it could not be created or updated.
@@ -181,8 +181,8 @@ class Writer(Work):
         self._masters = existing - {str(change.key) for change in changes} | succeeded
 
     def _veths(self, changes: Sequence[Change]) -> None:
-        ready = [change for change in self.good(changes) if self._has_its_place(change)]
-        self._make([change for change in ready if id(change) not in self._placement.pairs])
+        ready = [change for change in self.good(changes) if self._check_namespaces_and_bridges(change)]
+        self._create_pairs([change for change in ready if id(change) not in self._placement.pairs])
         self._protect(dict(self._end_filters(ready)))
         batches = defaultdict[str, Batch](Batch)
         for change in self.good(ready):
@@ -204,11 +204,13 @@ class Writer(Work):
         """
         root = self.host.contents[ROOT]
         for change in self.good(changes):
+            if is_host_port(change.owner):
+                continue
             reused = self._placement.pairs.get(id(change), ())
             ports = {
                 end.link.name for end in reused if end.namespace == ROOT and is_kernel_port(root, end.link)
             }
-            for end in () if is_host_port(change.owner) else _ends(change):
+            for end in _ends(change):
                 if end.is_exit:
                     continue
                 if end.is_host_side:
@@ -224,7 +226,7 @@ class Writer(Work):
                 by_index[self.host.channels[ROOT].index(name)] = kind
         self.filters.prepare(by_index)
 
-    def _has_its_place(self, change: Change) -> bool:
+    def _check_namespaces_and_bridges(self, change: Change) -> bool:
         """Check that the namespaces and Linux bridges of a veth pair exist, and record a failure if not.
 
         The namespaces must be managed by vswitchctl.
@@ -250,7 +252,7 @@ class Writer(Work):
                 return False
         return True
 
-    def _make(self, changes: Sequence[Change]) -> None:
+    def _create_pairs(self, changes: Sequence[Change]) -> None:
         descriptors: dict[str, int] = {}
         batches = defaultdict[str, Batch](Batch)
         try:
@@ -296,7 +298,7 @@ class Writer(Work):
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
             master=0 if before is not None and before.master and master is None else master,
-            group=message.EXIT if end.is_exit else message.HOST_SIDE if end.is_host_side else 0,
+            group=_interface_group(end),
         )
         batch.add(change, attributes)
         current_addresses = before.addresses if before is not None else frozenset[str]()
@@ -389,6 +391,14 @@ def _ends(change: Change) -> tuple[VethEnd, VethEnd]:
     return spec.a, spec.b
 
 
+def _interface_group(end: VethEnd) -> int:
+    if end.is_exit:
+        return message.EXIT
+    if end.is_host_side:
+        return message.HOST_SIDE
+    return 0
+
+
 def _first_mac(end: VethEnd) -> str | None:
     """Return the MAC address of a new veth device, or None to let the kernel choose it.
 
@@ -429,7 +439,8 @@ def _route_order(spec: RouteSpec) -> tuple[bool, str]:
 
 
 def _describe_route(spec: RouteSpec) -> str:
-    return f"route {spec.to} {f'via {spec.via}' if spec.via else f'dev {spec.device}'}"
+    next_hop = f"via {spec.via}" if spec.via else f"dev {spec.device}"
+    return f"route {spec.to} {next_hop}"
 
 
 def _describe_long_alias(change: Change) -> str:

@@ -43,14 +43,12 @@ _MAX_XID = 0x7FFFFFFF
 
 _MONITOR_ID = 1
 
+# The codes of three flow monitor events (ofp_flow_update_event, OpenFlow 1.4.1 section 7.3.5.17). ABBREVIATED
+# reports a flow change that the daemon made itself. PAUSED means that the switch has stopped reporting flow
+# changes. RESUMED means that reporting has started again.
 _ABBREVIATED = 4
 _PAUSED = 5
 _RESUMED = 6
-"""The codes of three flow monitor events (ofp_flow_update_event, OpenFlow 1.4.1 section 7.3.5.17).
-
-ABBREVIATED reports a flow change that the daemon made itself. PAUSED means that the switch has stopped
-reporting flow changes. RESUMED means that reporting has started again.
-"""
 
 _UPDATE = Struct(">HHB")
 """The binary format of the first three fields of a flow monitor update: length, event and table."""
@@ -113,7 +111,7 @@ class Channel:
         self._on_drift = on_drift
         self._on_packet = on_packet
         self._on_port = on_port
-        self._limit_xids = (0, 0)
+        self._limit_xids = (0, 0)  # The requests that add and modify the meter for packet-ins.
         self._next_xid = 1
         self._monitor_xid = 0
         self._over = False
@@ -283,9 +281,10 @@ def _parse_multipart_header(data: bytes) -> tuple[int, int]:
 
 def _has_more_parts(reply: Reply) -> bool:
     """Return whether more parts of a multipart reply will follow."""
-    return reply.kind == MessageType.MULTIPART_REPLY and bool(
-        _parse_multipart_header(reply.data)[1] & ofp.OFPMPF_REPLY_MORE
-    )
+    if reply.kind != MessageType.MULTIPART_REPLY:
+        return False
+    _, flags = _parse_multipart_header(reply.data)
+    return bool(flags & ofp.OFPMPF_REPLY_MORE)
 
 
 def reports_drift(updates: bytes) -> bool:

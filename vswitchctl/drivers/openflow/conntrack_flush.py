@@ -13,9 +13,9 @@ from vswitchctl.model.state.conntrack import Connection, Ends
 _CT_FLUSH = 32
 """The message subtype of NXT_CT_FLUSH, the Open vSwitch extension that deletes conntrack entries."""
 
+# The TLV type codes for a connection's original tuple and conntrack zone (nx_ct_flush_tlv_type).
 _ORIGINAL = 0
 _ZONE = 2
-"""The TLV type codes for a connection's original tuple and conntrack zone (nx_ct_flush_tlv_type)."""
 
 _SRC, _DST, _SRC_PORT, _DST_PORT, _ICMP_ID, _ICMP_TYPE, _ICMP_CODE = range(7)
 """The TLV type codes for addresses, ports and ICMP fields (nx_ct_flush_tuple_tlv_type)."""

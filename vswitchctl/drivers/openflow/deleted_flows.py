@@ -52,8 +52,12 @@ class DeletedFlowCounts:
 
     def forget(self, cookies: Iterable[int]) -> None:
         with self._lock:
-            forgotten = [counts.pop(cookie, None) for cookie in cookies for counts in self._bridges.values()]
-            if any(forgotten):
+            has_changed = False
+            for forgotten in cookies:
+                for counts in self._bridges.values():
+                    if counts.pop(forgotten, None):
+                        has_changed = True
+            if has_changed:
                 self._write()
 
     def _write(self) -> None:

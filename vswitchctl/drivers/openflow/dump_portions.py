@@ -96,9 +96,9 @@ def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Por
 def _split_table(table: int, flows: int) -> Iterator[Portion]:
     bits = _SPLIT_BITS[: min(MAX_SPLIT_BITS, (flows // MAX_PORTION_FLOWS).bit_length())]
     for number in range(1 << len(bits)):
-        yield Portion(
-            table, sum(bit for bit_index, bit in enumerate(bits) if number >> bit_index & 1), sum(bits)
-        )
+        # Spread the bits of `number` over the chosen bits of the cookie.
+        cookie = sum(bit for bit_index, bit in enumerate(bits) if number >> bit_index & 1)
+        yield Portion(table, cookie, mask=sum(bits))
 
 
 def add_table_counts(counts: dict[int, int], body: bytes) -> None:

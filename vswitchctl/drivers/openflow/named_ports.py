@@ -164,11 +164,11 @@ class NamedPorts:
         """
         bridges = dict(self._used.bridges)
         ports = dict(self._used.ports)
-        ofports = {
-            PortKey(bridge, name): number
-            for bridge, numbers in self._port_numbers.items()
-            for name, number in numbers.items()
-            if PortKey(bridge, name) in ports
-        }
+        ofports = {}
+        for bridge, numbers in self._port_numbers.items():
+            for name, number in numbers.items():
+                key = PortKey(bridge, name)
+                if key in ports:
+                    ofports[key] = number
         names: dict[str, Owner | None] = {name: spec.owner for name, spec in bridges.items()}
         return ObservedOvs(OvsState(bridges, ports), ofports, {}, names, frozenset(), ())

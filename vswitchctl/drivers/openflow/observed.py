@@ -147,9 +147,9 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
     return ObservedFlows(owned, foreign, learned)
 
 
+# The cookie prefix of vswitchctl's flows, and the cookie suffix of flows created by `learn`.
 _OWN_COOKIE_PREFIX = MAGIC >> 56
 _LEARNED_COOKIE_SUFFIX = LEARNED_RULE.to_bytes(2, "big")
-"""The cookie prefix of vswitchctl's flows, and the cookie suffix of flows created by `learn`."""
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:

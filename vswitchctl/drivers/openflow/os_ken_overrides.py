@@ -54,13 +54,11 @@ The limit is needed because os-ken keeps all handshake data in memory. A switch 
 5 MB.
 """
 
+# The seconds between OpenFlow echo requests, and the number of requests that may go unanswered. If a remote
+# switch misses more requests, the daemon closes the session. The limit is high because installing 100,000
+# flows keeps a switch busy for several seconds.
 ECHO_INTERVAL = scaled(2.0)
 MAX_UNANSWERED_ECHOES = 10
-"""The seconds between OpenFlow echo requests, and the number of requests that may go unanswered.
-
-If a remote switch misses more requests, the daemon closes the session. The limit is high because installing
-100,000 flows keeps a switch busy for several seconds.
-"""
 
 
 class Listener(Protocol):
@@ -93,7 +91,8 @@ class BufferedUnixSocket:
     def recv(self, size: int) -> bytes:
         """Return up to `size` received bytes. Only one thread may call this method. Raises OSError."""
         if self._start == self._end:
-            self._start, self._end = 0, self._sock.recv_into(self._buffer)
+            self._end = self._sock.recv_into(self._buffer)
+            self._start = 0
         start = self._start
         self._start = min(self._start + size, self._end)
         return bytes(self._buffer[start : self._start])
@@ -146,7 +145,10 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         """
         data = bytearray()
         with contextlib.suppress(OSError):
-            while len(data) < octets and (part := self.socket.recv(octets - len(data))):
+            while len(data) < octets:
+                part = self.socket.recv(octets - len(data))
+                if not part:
+                    break
                 data += part
         if len(data) < octets:
             self.close()

@@ -32,13 +32,11 @@ LOG = logging.getLogger(__name__)
 MAX_QUEUED_PACKET_INS = 1024
 """The capacity of the packet-in queue, enough for about one second at the default rate limit."""
 
+# The default limit on a bridge's packet-ins: packets per second, and burst size. The values are copied from
+# Linux's ICMP rate limit (icmp_msgs_per_sec and icmp_msgs_burst in ip-sysctl.rst). A tenant can have a
+# separate limit.
 RATE = 1000
 BURST = 50
-"""The default limit on a bridge's packet-ins: packets per second, and burst size.
-
-The values are copied from Linux's ICMP rate limit (icmp_msgs_per_sec and icmp_msgs_burst in ip-sysctl.rst). A
-tenant can have a separate limit.
-"""
 
 PACKET_OUT_XID = 0x80000000
 """The OpenFlow transaction ID of every packet-out.
@@ -49,12 +47,12 @@ Packet-outs do not need unique IDs, because the daemon expects no reply. All oth
 _PACKET_IN2 = 30
 """The subtype of the message NXT_PACKET_IN2 (nicira-ext.h), for which os-ken has no parser."""
 
+# The property types of an NXT_PACKET_IN2 message (nx_packet_in2_prop_type in nicira-ext.h).
 _PACKET = 0
 _TABLE = 3
 _COOKIE = 4
 _METADATA = 6
 _USERDATA = 7
-"""The property types of an NXT_PACKET_IN2 message (nx_packet_in2_prop_type in nicira-ext.h)."""
 
 Handler = Callable[[PacketIn], Iterable[PacketOut]]
 Send = Callable[[str, bytes], None]

@@ -34,13 +34,11 @@ from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 from vswitchctl.runtime.memo import function_cache
 
+# The OpenFlow commands that add and delete a flow (ofp_flow_mod_command). To change a flow, the driver
+# overwrites it with an add command. The modify command is unsuitable, because it keeps the old counters and
+# cookie.
 _ADD = 0
 _DELETE_STRICT = 4
-"""The OpenFlow commands that add and delete a flow (ofp_flow_mod_command).
-
-To change a flow, the driver overwrites it with an add command. The modify command is unsuitable, because it
-keeps the old counters and cookie.
-"""
 
 _ANY = b"\xff" * 12
 """The encoded values OFP_NO_BUFFER, OFPP_ANY and OFPG_ANY, which every flow-mod contains."""
@@ -152,7 +150,9 @@ class _FlowMod:
         self._adds = value_length > 0
         self._key_spans = (_Span(24, 0, 1), _Span(30, 1, 2), _Span(_MATCH_OFFSET + 4, 3, match))
         self._value_spans = (
-            *(_Span(8, 0, 8), _Span(26, 8, 4), _Span(44, 12, 2)),
+            _Span(8, 0, 8),  # The cookie.
+            _Span(26, 8, 4),  # The idle and hard timeouts.
+            _Span(44, 12, 2),  # The flags.
             _Span(instructions_at, 14, instructions),
         )
         blank = bytearray(self.size)
@@ -179,9 +179,9 @@ class _FlowMod:
         if self._adds:
             sources.append((values, self._value_spans))
         numbers = _encode_xids(xid, len(mods))
-        sources += [
-            (numbers, (_Span(to, 0, 4),)) for to in ((4,) if not head else (4 - _BUNDLE_HEADER_BYTES, 4))
-        ]
+        if head:  # The header of the bundle message, which precedes the flow-mod, repeats the xid.
+            sources.append((numbers, (_Span(4 - _BUNDLE_HEADER_BYTES, 0, 4),)))
+        sources.append((numbers, (_Span(4, 0, 4),)))
         buffer = bytearray((head + self._blank) * len(mods))
         fill = _fill_each if len(mods) <= _MAX_SMALL_BATCH else _fill_columns
         for source, spans in sources:

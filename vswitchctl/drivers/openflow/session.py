@@ -31,9 +31,9 @@ from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
+# The initial and maximum reconnect delays in seconds. The delay doubles after each failure.
 MIN_RECONNECT_INTERVAL = 0.05
 MAX_RECONNECT_INTERVAL = 2.0
-"""The initial and maximum reconnect delays in seconds. The delay doubles after each failure."""
 
 CONNECT_TIMEOUT = scaled(2.0)
 """The timeout in seconds for connecting to a local switch.

@@ -61,9 +61,9 @@ A buffer of this size fits into the CPU cache. Much smaller buffers would quickl
 which holds only 16 buffers.
 """
 
+# These constants from nicira-ext.h of Open vSwitch are missing in os-ken.
 _NXT_CT_FLUSH_ZONE = 29
 _NXPIF_NXT_PACKET_IN2 = 2
-"""These constants from nicira-ext.h of Open vSwitch are missing in os-ken."""
 
 _PROTOCOL = ProtocolDesc(VERSION)
 _EMPTY_MATCH = pack(">HH4x", ofp.OFPMT_OXM, 4)

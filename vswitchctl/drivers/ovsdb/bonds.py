@@ -55,21 +55,16 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
     """
     active = optional_value(row.bond_active_slave)
     by_name = {interface.name: interface for interface in interfaces}
-    return BondState(
-        bond.mode,
-        tuple(
-            BondMember(
-                name,
-                optional_value(by_name[name].link_state) == "up",
-                None if bond.lacp == "off" else bool(optional_value(by_name[name].lacp_current)),
-            )
-            for name in bond.members
-        ),
-        next(
-            (name for name in bond.members if active and optional_value(by_name[name].mac_in_use) == active),
-            "",
-        ),
-    )
+    members = []
+    active_name = ""
+    for name in bond.members:
+        interface = by_name[name]
+        is_up = optional_value(interface.link_state) == "up"
+        has_partner = None if bond.lacp == "off" else bool(optional_value(interface.lacp_current))
+        members.append(BondMember(name, is_up, has_partner))
+        if active and not active_name and optional_value(interface.mac_in_use) == active:
+            active_name = name
+    return BondState(bond.mode, tuple(members), active_name)
 
 
 def link_down_status(interfaces: Iterable[Any]) -> bool | None:

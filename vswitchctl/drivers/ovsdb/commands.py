@@ -122,9 +122,9 @@ class ChangeCommand(Command):
         owner = row_owner(row)
         if owner is None:
             raise not_managed(description)
-        if owner not in {
-            spec.owner for spec in (self.change.desired, self.change.observed) if spec is not None
-        }:
+        specs = (self.change.desired, self.change.observed)
+        accepted_owners = {spec.owner for spec in specs if spec is not None}
+        if owner not in accepted_owners:
             raise Conflict(
                 f"{description} belongs to {owner.text}", "rename the object in one of the two topologies"
             )
@@ -177,9 +177,9 @@ def _released_bond_members(changes: Sequence[Change]) -> set[str]:
 
     The result does not include the members of a bond that is deleted entirely.
     """
-    return {
-        name
-        for change in changes
-        if change.kind is Kind.PORT and change.action is Action.CHANGE and change.observed.bond is not None
-        for name in set(change.observed.bond.members) - {*interface_names(change.key, change.desired)}
-    }
+    released = set[str]()
+    for change in changes:
+        if change.kind is Kind.PORT and change.action is Action.CHANGE and change.observed.bond is not None:
+            remaining = interface_names(change.key, change.desired)
+            released |= set(change.observed.bond.members) - set(remaining)
+    return released

@@ -147,7 +147,9 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     else:
         options = first.options
         spec = OvsPortSpec(
-            *(owner, first.type, options.get("peer")),
+            owner,
+            first.type,
+            options.get("peer"),
             vif=parse_vif(first.external_ids),
             tunnel=parse_tunnel(options),
             queues=parse_queues(row, owner),
@@ -272,9 +274,7 @@ class RowReader:
             bridges=draft.bridges,
             ports=draft.ports,
             interfaces=frozenset(draft.interfaces),
-            marked_qos={
-                owner: row for row in tables["QoS"].rows.values() if (owner := row_owner(row)) is not None
-            },
+            marked_qos=_qos_by_owner(tables["QoS"].rows.values()),
             system_datapath=_uses_kernel_datapath(tables["Bridge"].rows.values()),
         )
 
@@ -291,18 +291,30 @@ class RowReader:
         return port
 
 
+def _qos_by_owner(rows: Iterable[Any]) -> dict[Owner, Any]:
+    by_owner = {}
+    for row in rows:
+        owner = row_owner(row)
+        if owner is not None:
+            by_owner[owner] = row
+    return by_owner
+
+
 def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     """Guess from the existing bridges whether the switch uses the kernel datapath.
 
     Check vswitchctl's own bridges first, because no other program modifies them. If there are none, check the
     other running bridges. The default is True.
     """
-    kinds = [
-        (row_owner(row) is None, row.datapath_type == "netdev")
-        for row in bridges
-        if row_owner(row) is not None or row.datapath_id
-    ]
-    return not min(kinds, default=(True, False))[1]
+    own_types = []
+    other_types = []
+    for row in bridges:
+        if row_owner(row) is not None:
+            own_types.append(row.datapath_type)
+        elif row.datapath_id:
+            other_types.append(row.datapath_type)
+    types = own_types or other_types
+    return not types or any(kind != "netdev" for kind in types)
 
 
 def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str]) -> ObservedOvs:

@@ -63,14 +63,13 @@ def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
     if qos is None or row_owner(qos) != owner or qos.type != HTB_QOS_TYPE:
         return None
     try:
-        spec = QueuesSpec(
-            int(qos.other_config.get(MAX_RATE, "0")),
-            tuple(
-                Guarantee(number, int(queue.other_config[MIN_RATE]), mark_of_queue)
-                for number, queue in sorted(qos.queues.items())
-                if (mark_of_queue := row_owner(queue)) is not None
-            ),
-        )
+        rate = int(qos.other_config.get(MAX_RATE, "0"))
+        guarantees = []
+        for number, queue in sorted(qos.queues.items()):
+            queue_owner = row_owner(queue)
+            if queue_owner is not None:
+                guarantees.append(Guarantee(number, int(queue.other_config[MIN_RATE]), queue_owner))
+        spec = QueuesSpec(rate, tuple(guarantees))
     except (KeyError, ValueError):
         return None
     return spec if _matches_spec(qos, spec) else None

@@ -21,16 +21,16 @@ def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
     ports = {row["_uuid"]: row for row in tables["Port"]}
     qos = {row["_uuid"]: row for row in tables["QoS"]}
     queues = {row["_uuid"]: row for row in tables["Queue"]}
-    return tuple(
-        queue
-        for bridge in tables["Bridge"]
-        if bridge["name"] in bridges
-        for port in as_list(bridge["ports"])
-        if port in ports
-        for qos_id in as_list(ports[port]["qos"])
-        if qos_id in qos
-        for queue in _port_queues(PortKey(bridge["name"], ports[port]["name"]), qos[qos_id], queues)
-    )
+    found: list[PortQueue] = []
+    for bridge in tables["Bridge"]:
+        if bridge["name"] not in bridges:
+            continue
+        bridge_ports = [ports[uuid] for uuid in as_list(bridge["ports"]) if uuid in ports]
+        for port in bridge_ports:
+            for qos_id in as_list(port["qos"]):
+                if qos_id in qos:
+                    found += _port_queues(PortKey(bridge["name"], port["name"]), qos[qos_id], queues)
+    return tuple(found)
 
 
 def _port_queues(port: PortKey, qos: Row, queues: dict[str, Row]) -> Iterator[PortQueue]:

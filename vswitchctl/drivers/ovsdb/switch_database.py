@@ -50,9 +50,9 @@ class _Idl(ReplicaIdl):
         schema: dict[str, Any],
     ) -> None:
         remote = locate()
-        self._far = not remote.startswith(UNIX)
+        self._is_remote = not remote.startswith(UNIX)
         helper = idl.SchemaHelper(None, idl_schema(schema))
-        super().__init__(remote, helper, identity, max_bytes=MAX_BYTES if self._far else 0)
+        super().__init__(remote, helper, identity, max_bytes=MAX_BYTES if self._is_remote else 0)
         self._session.locate = locate
         self._on_row = on_row
 
@@ -61,7 +61,7 @@ class _Idl(ReplicaIdl):
 
         If the switch is on another host, the local copy is discarded and downloaded again.
         """
-        if self._far:
+        if self._is_remote:
             for table in self.tables.values():
                 table.rows.clear()
             self.last_id = str(UUID(int=0))

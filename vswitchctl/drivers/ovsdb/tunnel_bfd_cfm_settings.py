@@ -31,7 +31,9 @@ def tunnel_down(status: Mapping[str, str]) -> bool | None:
     Return True if the tunnel has failed, and False if it has never come up. Return None if the tunnel is up
     or does not use BFD.
     """
-    return status.get("flap_count", "0") != "0" if status.get("forwarding") == "false" else None
+    if status.get("forwarding") != "false":
+        return None
+    return status.get("flap_count", "0") != "0"
 
 
 def port_options(spec: OvsPortSpec) -> dict[str, str]:

@@ -14,13 +14,11 @@ from vswitchctl.drivers.ovsdb.port_qos import optional_value, row_owner
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
+# The keys that vswitchctl adds to the external_ids of a VM's interface (ovs-vswitchd.conf.db(5)). DOMAIN_KEY
+# stores the VM's name in libvirt. FORMER_KEY stores the port's original bridge and VLAN, so that they can be
+# restored.
 DOMAIN_KEY = "vswitchctl-domain"
 FORMER_KEY = "vswitchctl-former"
-"""The keys that vswitchctl adds to the external_ids of a VM's interface (ovs-vswitchd.conf.db(5)).
-
-DOMAIN_KEY stores the VM's name in libvirt. FORMER_KEY stores the port's original bridge and VLAN, so that
-they can be restored.
-"""
 
 
 def vif_ids(marks: VifMarks) -> dict[str, str]:
@@ -40,15 +38,21 @@ def parse_vif(ids: Mapping[str, str]) -> VifMarks | None:
     """Parse the VM's details in an Interface's external_ids. Return None if the interface has no VM."""
     if DOMAIN_KEY not in ids:
         return None
-    iface_id, mac, vm_id = (ids.get(key, "") for key in ("iface-id", "attached-mac", "vm-id"))
+    iface_id = ids.get("iface-id", "")
+    mac = ids.get("attached-mac", "")
+    vm_id = ids.get("vm-id", "")
     return VifMarks(iface_id, mac, vm_id, ids[DOMAIN_KEY], ids.get(FORMER_KEY, ""))
 
 
 def format_vlan_settings(row: Any) -> str:
     """Format a port's VLAN settings as text, such as 'tag=5 vlan_mode=access'. The text may be empty."""
-    words = [f"tag={row.tag[0]}"] if row.tag else []
-    words += [f"trunks={','.join(map(str, sorted(row.trunks)))}"] if row.trunks else []
-    words += [f"vlan_mode={row.vlan_mode[0]}"] if row.vlan_mode else []
+    words = []
+    if row.tag:
+        words.append(f"tag={row.tag[0]}")
+    if row.trunks:
+        words.append(f"trunks={','.join(map(str, sorted(row.trunks)))}")
+    if row.vlan_mode:
+        words.append(f"vlan_mode={row.vlan_mode[0]}")
     return " ".join(words)
 
 
@@ -108,7 +112,11 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
     qos = optional_value(row.qos)
     if qos is not None and row_owner(qos) is not None:
         row.qos = []
-    _set_vlan(row, dict(word.partition("=")[::2] for word in words))
+    settings = {}
+    for word in words:
+        column, _, value = word.partition("=")
+        settings[column] = value
+    _set_vlan(row, settings)
     if former_bridge is not bridge:
         bridge.delvalue("ports", row)
         former_bridge.addvalue("ports", row)
@@ -117,7 +125,9 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
 
 def _set_vlan(row: Any, words: Mapping[str, str]) -> None:
     """Restore a port's saved VLAN settings (tag, trunks and vlan_mode), and ignore invalid values."""
-    tag, trunks, mode = (words.get(key, "") for key in ("tag", "trunks", "vlan_mode"))
+    tag = words.get("tag", "")
+    trunks = words.get("trunks", "")
+    mode = words.get("vlan_mode", "")
     row.tag = [int(tag)] if tag.isdecimal() else []
     row.trunks = [int(number) for number in trunks.split(",") if number.isdecimal()]
     row.vlan_mode = [mode] if mode in VLAN_MODES else []

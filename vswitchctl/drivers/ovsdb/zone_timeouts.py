@@ -120,7 +120,8 @@ def _plan_transactions(
     complete = True
     foreign_zones = frozenset[int]()
     root = root_row(api.tables)
-    for kind in zones.keys() | root.datapaths.keys() if root else ():
+    kinds = zones.keys() | root.datapaths.keys() if root else ()
+    for kind in kinds:
         datapath = _Datapath(api, kind)
         requested = frozenset(zones.get(kind, ()) if datapath.bridges else ())
         foreign_zones |= requested & datapath.foreign_zones

@@ -22,7 +22,7 @@ class _DecodedRows(Generic[T, R]):
     def __init__(self, rows: Any) -> None:
         self._changed: set[UUID] = set(rows)
         self._decoded: dict[UUID, T] = {}
-        self._result: list[R] = []
+        self._result: list[R] = []  # The cached result of `combine`, or empty if it is out of date.
 
     def add(self, row: Any) -> None:
         self._changed.add(row.uuid)

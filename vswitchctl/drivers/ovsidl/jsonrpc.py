@@ -40,7 +40,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
         self._most = most
         self._bytes_to_text = codecs.getincrementaldecoder("utf-8")()
         self._pieces: list[str] = []
-        self._whole: deque[jsonrpc.Message] = deque()
+        self._messages: deque[jsonrpc.Message] = deque()
 
     def send(self, msg: jsonrpc.Message) -> int:
         """Send a message, and return 0 or an errno.
@@ -66,7 +66,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
 
     def recv(self) -> tuple[int, Any]:
         """Return (0, message) or (errno, None). The errno is EAGAIN if no message is complete yet."""
-        while not self._whole and not self.status:
+        while not self._messages and not self.status:
             error, data = self.stream.recv(MAX_READ_BYTES)
             if error == errno.EAGAIN:
                 return error, None
@@ -78,10 +78,10 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
                     self.error(errno.EMSGSIZE)
                 else:
                     self._take(data)
-        return (0, self._whole.popleft()) if self._whole else (self.status, None)
+        return (0, self._messages.popleft()) if self._messages else (self.status, None)
 
     def recv_wait(self, poller: Any) -> None:
-        if self.status or self._whole:
+        if self.status or self._messages:
             poller.immediate_wake()
         else:
             self.stream.recv_wait(poller)
@@ -104,7 +104,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
         try:
             while start < len(text):
                 value, start = _DECODER.raw_decode(text, start)
-                self._whole.append(_parse_message(value))
+                self._messages.append(_parse_message(value))
         except json.JSONDecodeError as error:
             if error.pos < len(text) and not error.msg.startswith("Unterminated string"):
                 self.error(errno.EPROTO)

@@ -133,9 +133,8 @@ def _to_datum(kind: Any, value: Any) -> Datum:
         return Datum(kind, {Atom(key_type, item): Atom(value_type, mapped) for item, mapped in value.items()})
     if key_type is UuidType and kind.n_max > 1:
         return UuidSet(kind, value)
-    return Datum(
-        kind, dict.fromkeys(Atom(key_type, item) for item in ((value,) if kind.is_scalar() else value))
-    )
+    items = (value,) if kind.is_scalar() else value
+    return Datum(kind, dict.fromkeys(Atom(key_type, item) for item in items))
 
 
 _TRANSACTION_ATTRIBUTES = frozenset({"_changes", "_mutations", "_prereqs"})
@@ -188,7 +187,11 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         base = data._table.columns[name].type
         if base.key.ref_table or (base.value is not None and base.value.ref_table):
             return self._referring(base, value)
-        return list(value) if kind is tuple else dict(value) if kind is dict else value
+        if kind is tuple:
+            value = list(value)
+        elif kind is dict:
+            value = dict(value)
+        return value
 
     def _referring(self, base: Any, value: Any) -> Any:
         """Resolve the UUIDs in a column to rows, and omit rows that the client has not received.
@@ -198,7 +201,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         if type(value) is not tuple:
             return _to_datum(base, value).to_python(self._uuid_to_row)
         rows = self._idl.tables[base.key.ref_table.name].rows
-        return [row for uuid in value if (row := rows.get(uuid)) is not None]
+        return [row for row in map(rows.get, value) if row is not None]
 
     def __setattr__(self, name: str, value: Any) -> None:
         """Write a column of the row.
@@ -232,7 +235,11 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     for name in names:
         value = data.plain(name)
         kind = type(value)
-        values[name] = list(value) if kind is tuple else dict(value) if kind is dict else value
+        if kind is tuple:
+            value = list(value)
+        elif kind is dict:
+            value = dict(value)
+        values[name] = value
     return values
 
 

@@ -93,7 +93,8 @@ class Identity:
         if certificate.not_valid_after_utc < datetime.now(UTC):
             expiry_date = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
             raise UserError(f"the certificate {directory}/host.crt expired on {expiry_date}", ISSUE_REMEDY)
-        if certificate.not_valid_before_utc > (now := datetime.now(UTC)):
+        now = datetime.now(UTC)
+        if certificate.not_valid_before_utc > now:
             raise UserError(
                 f"the certificate {directory}/host.crt is not valid before "
                 f"{certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC, but the clock of this host has "

@@ -48,9 +48,8 @@ def read_rows(remote: str, schema: Schema, tables: Sequence[str] = ()) -> Rows:
     """Read the rows of `tables`, or of all tables, in one transaction. Raises Unreachable."""
     if tables:
         schema = {**schema, "tables": tables}
-    return _index_rows(
-        schema, send_request(remote, "transact", [schema["name"], *_select_all_tables(schema)])
-    )
+    answers = send_request(remote, "transact", [schema["name"], *_select_all_tables(schema)])
+    return _index_rows(schema, answers)
 
 
 def write_file(path: Path, schema: Schema, rows: Rows, comment: str) -> None:
@@ -61,10 +60,9 @@ def write_file(path: Path, schema: Schema, rows: Rows, comment: str) -> None:
 
 def read_file(path: Path, schema: Schema) -> Rows:
     """Read all rows from a standalone database file that has the given schema. Raises UserError."""
-    return _index_rows(
-        schema,
-        json.loads(run_tool("query", str(path), json.dumps([schema["name"], *_select_all_tables(schema)]))),
-    )
+    query = json.dumps([schema["name"], *_select_all_tables(schema)])
+    answers = json.loads(run_tool("query", str(path), query))
+    return _index_rows(schema, answers)
 
 
 def replace_operations(rows: Rows) -> list[dict[str, Any]]:

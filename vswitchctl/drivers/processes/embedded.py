@@ -113,10 +113,12 @@ class Embedded:
         private = self._settings.ovs_remote == self._settings.private_ovs_remote
         # A host of a cluster can become a member at any time.
         may_serve_intent = self.serves_intent or self._settings.has_joined_cluster
-        return (
-            *([self.intent_servers()] if may_serve_intent else []),
-            *([self._servers("Open vSwitch", self._ovs_daemons, self._start_ovs)] if private else []),
-        )
+        servers = []
+        if may_serve_intent:
+            servers.append(self.intent_servers())
+        if private:
+            servers.append(self._servers("Open vSwitch", self._ovs_daemons, self._start_ovs))
+        return tuple(servers)
 
     def intent_servers(self) -> Servers:
         return self._servers("the intent database", self._intent_daemons, self._intent.up)
@@ -200,7 +202,9 @@ class Embedded:
         if purge:
             self.check_purge()
         if not self._run.is_dir():
-            return self._purge() if purge else None
+            if purge:
+                self._purge()
+            return
         with lock_directory(self._run):
             self._stop_vswitchd()
             self._ovsdb.stop()
@@ -210,7 +214,6 @@ class Embedded:
                 self._ovs_run.rmdir()
             if purge:
                 self._purge()
-        return None
 
     def check_purge(self) -> None:
         """Prevent the deletion of a database that is still part of a cluster, by raising Conflict."""

@@ -57,7 +57,8 @@ def find_log_fault(member: Path) -> str:
 def suggest_log_repair(member: Path) -> str:
     """Return the remedy for a damaged Raft log, which depends on whether another member has a copy."""
     try:
-        local, addresses = run_tool("db-local-address", str(member)).strip(), read_member_addresses(member)
+        local = run_tool("db-local-address", str(member)).strip()
+        addresses = read_member_addresses(member)
     except UserError:
         local = ""
         addresses = ()
@@ -132,12 +133,12 @@ def _read_entries(member: Path) -> list[Entry]:
     entries: dict[int, Entry] = {}
     for record in _read_records(member):
         if "prev_data" in record:
-            entries = {record["prev_index"]: (*record["prev_data"],)}
+            entries = {record["prev_index"]: tuple(record["prev_data"])}
         # Raft can overwrite its log, so discard old entries with the same or a higher index.
         elif "index" in record:
             while entries and next(reversed(entries)) >= record["index"]:
                 entries.popitem()
-            entries[record["index"]] = (*record.get("data", (None, None)),)
+            entries[record["index"]] = tuple(record.get("data", (None, None)))
     return list(entries.values())
 
 

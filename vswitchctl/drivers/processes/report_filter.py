@@ -135,7 +135,8 @@ class _Session:
                 if len(self.writes) >= MAX_WAITING_WRITES:
                     raise ValueError(f"more than {MAX_WAITING_WRITES} writes are waiting")
                 # The host's probes must get replies while its write waits.
-                self.writes.add(task := asyncio.create_task(self._answer_write(message.get("id"), params)))
+                task = asyncio.create_task(self._answer_write(message.get("id"), params))
+                self.writes.add(task)
                 task.add_done_callback(self.writes.discard)
                 continue
             passes = "method" not in message or method == "transact" or method in PASSED_METHODS
@@ -152,7 +153,8 @@ class _Session:
             except Refused as refusal:
                 error, details = refusal.args
                 LOG.debug("refused a write of host %s: %s", self._host, details)
-                results = [{"error": error, "details": details}, *[None] * (len(operations) - 1)]
+                not_attempted = [None] * (len(operations) - 1)
+                results = [{"error": error, "details": details}, *not_attempted]
             self._to_relay.write(_encode({"id": request_id, "method": "echo", "params": results}))
         # The host must not take a write with an unknown outcome for a failed one, so it is disconnected.
         except (OSError, ValueError) as error:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.host_quota import MAX_PUBLISHED_ADDRESSES, find_exceeded_quota
 
 Operation = dict[str, Any]
@@ -75,7 +76,8 @@ def _confine(host: str, operation: object) -> Operation:
     row = operation.get("row")
     where = operation.get("where")
     if host and owner and kind == "insert" and isinstance(row, dict) and row.get(owner) == host:
-        if len(json.dumps(row)) > (limit := QUOTAS[table].row_bytes):
+        limit = QUOTAS[table].row_bytes
+        if len(json.dumps(row)) > limit:
             raise Refused(QUOTA_ERROR, f"a row of table {table} may have at most {limit} bytes")
         # A string column also accepts ["set", [TEXT]], which the quota of addresses would overlook.
         if all(isinstance(value, str | int) for value in row.values()):
@@ -98,7 +100,8 @@ async def check_quotas(host: str, operations: Sequence[Operation], select: Selec
     for table, rows in inserted.items():
         columns = ("_uuid", "topology", "network", "ip", "domain") if table == "Member" else ("_uuid",)
         own = await select(table, [[HOST_MAY_WRITE[table], "==", host]], columns)
-        if len(own) + len(rows) > (limit := QUOTAS[table].rows):
+        limit = QUOTAS[table].rows
+        if len(own) + len(rows) > limit:
             raise Refused(QUOTA_ERROR, f"host '{host}' may have at most {limit} rows in table {table}")
         if table == "Member":
             await _check_addresses(host, own, rows, select)
@@ -115,9 +118,8 @@ async def _check_addresses(host: str, own: Iterable[Row], inserted: Iterable[Row
             if not find_exceeded_quota(*keys, kept, addresses - kept):
                 continue
             where = [["topology", "==", topology], ["network", "==", name], ["host", "!=", host]]
-            elsewhere = _group_addresses(await select("Member", where, ("topology", "network", "ip")))[
-                topology, name
-            ]
+            rows_of_others = await select("Member", where, ("topology", "network", "ip"))
+            elsewhere = _group_addresses(rows_of_others)[topology, name]
             reason = find_exceeded_quota(*keys, kept - elsewhere, addresses - kept - elsewhere)
             if reason and len(await select("Topology_Host", scope, ("name",))) > 1:
                 raise Refused(QUOTA_ERROR, reason)
@@ -127,7 +129,7 @@ def _group_addresses(rows: Iterable[Row]) -> defaultdict[tuple[str, str], set[st
     groups = defaultdict[tuple[str, str], set[str]](set)
     for row in rows:
         for network, address in _addresses_of(row):
-            groups[str(row.get("topology", "")), network].add(address.partition("/")[0])
+            groups[str(row.get("topology", "")), network].add(strip_prefix_length(address))
     return groups
 
 

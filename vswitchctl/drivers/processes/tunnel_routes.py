@@ -57,7 +57,12 @@ class TunnelRoutes:
 
     def apply(self, changes: Sequence[Change]) -> list[Failure]:
         """Add and delete routes until each underlay bridge has its desired routes. Return the failures."""
-        return [Failure(change, reason) for change in changes if (reason := self._apply(change))]
+        failures = []
+        for change in changes:
+            reason = self._apply(change)
+            if reason:
+                failures.append(Failure(change, reason))
+        return failures
 
     def _apply(self, change: Change) -> str:
         """Apply the route changes of one bridge. Return an error message, or '' on success."""
@@ -67,10 +72,12 @@ class TunnelRoutes:
         )
         stale = {route.to for route in observed_routes} - {route.to for route in wanted}
         deleting: list[Sequence[str]] = [("ovs/route/del", to) for to in sorted(stale)]
-        adding = [
-            ("ovs/route/add", route.to, str(change.key), *([route.via] if route.via else []))
-            for route in sorted(wanted - observed_routes, key=str) or sorted(wanted, key=str)[:1]
-        ]
+        # If no route is missing, add an existing one again, because an update must end with an addition.
+        to_add = sorted(wanted - observed_routes, key=str) or sorted(wanted, key=str)[:1]
+        adding = []
+        for route in to_add:
+            gateway = [route.via] if route.via else []
+            adding.append(("ovs/route/add", route.to, str(change.key), *gateway))
         if not adding:
             return self._run(deleting)
         # Let ovs-vswitchd notice deleted kernel routes before adding new routes.

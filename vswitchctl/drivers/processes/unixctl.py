@@ -26,12 +26,10 @@ MAX_READ_BYTES = 1 << 16
 Larger reads are slower, because Python then requests new memory from the kernel for each read.
 """
 
+# The output of a successful command is between these two patterns (jsonrpc_msg_to_json in lib/jsonrpc.c). The
+# order of the three keys follows their hash values, which depend on the CPU features of the build.
 _REPLY_PREFIX = re.compile(rb'\{(?:"id":0,|"error":null,)*"result":"')
 _REPLY_SUFFIX = re.compile(rb'"(?:,"id":0|,"error":null)*\}\Z')
-"""The output of a successful command is between these two patterns (jsonrpc_msg_to_json in lib/jsonrpc.c).
-
-The order of the three keys follows their hash values, which depend on the CPU features of the build.
-"""
 
 _MAX_SUFFIX_BYTES = len(b'","id":0,"error":null}')
 
@@ -74,7 +72,8 @@ class Unixctl:
                 stream.sendall(request)
                 while chunk := stream.recv(MAX_READ_BYTES):
                     reply += chunk
-                    if reply.endswith(b"}") and (lines := _parse_lines(command, reply)) is not None:
+                    lines = _parse_lines(command, reply) if reply.endswith(b"}") else None
+                    if lines is not None:
                         return lines
                 raise ConnectionError("the connection was closed before the end of the reply")
         except OSError as error:
@@ -119,7 +118,10 @@ class Unixctl:
 def _parse_lines(command: str, reply: bytearray) -> list[str] | None:
     """Return the lines of a command's output, or None if the reply is incomplete. Raise UserError."""
     prefix = _REPLY_PREFIX.match(reply)
-    if prefix and (suffix := _REPLY_SUFFIX.search(reply, max(prefix.end(), len(reply) - _MAX_SUFFIX_BYTES))):
+    suffix = None
+    if prefix:
+        suffix = _REPLY_SUFFIX.search(reply, max(prefix.end(), len(reply) - _MAX_SUFFIX_BYTES))
+    if prefix and suffix:
         lines = str(memoryview(reply)[prefix.end() : suffix.start()], "utf-8").split(r"\n")
         # Skip the slow JSON decoding if no line contains a backslash escape.
         if not any(map(contains, lines, repeat("\\"))):

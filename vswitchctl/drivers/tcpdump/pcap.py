@@ -46,5 +46,6 @@ class PcapSplitter:
                 break
             records.append(data[start:end])
             start = end
-        self._expected_header, self._pending = b"", data[start:]
+        self._expected_header = b""
+        self._pending = data[start:]
         return records

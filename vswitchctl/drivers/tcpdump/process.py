@@ -159,8 +159,11 @@ class Tcpdump:
     def _record_exit(self, messages: bytes) -> None:
         is_expected = self._is_stopping or find_device(self._device.name) != self._device
         if not self.has_listened:
-            self.failure = "" if is_expected else extract_error(messages) or "the process was killed"
-        elif statistics := _STATISTICS.search(messages):
+            reason = extract_error(messages) or "the process was killed"
+            self.failure = "" if is_expected else reason
+            return
+        statistics = _STATISTICS.search(messages)
+        if statistics:
             captured, received, self.dropped = map(int, statistics.groups())
             # tcpdump may leave packets unread when its device is deleted. With a filter, their number is
             # unknown, because `received` includes the packets that arrived before the filter was installed.

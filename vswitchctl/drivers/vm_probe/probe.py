@@ -10,6 +10,7 @@ from typing import Final
 
 from vswitchctl.drivers.vm_probe import frames
 from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
+from vswitchctl.model.identifiers import strip_prefix_length
 
 MAX_ATTEMPTS: Final = 5
 
@@ -54,11 +55,11 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
     A dual-stack interface must reply over both IPv4 and IPv6.
     """
     senders: dict[str, dict[str, str]] = {target.device: {} for target in targets}
-    expected = {
-        (target.device, address.partition("/")[0]): (number, ":" in address)
-        for number, target in enumerate(targets)
-        for address in target.addresses
-    }
+    # Maps (device, IP address) to the number of the target, and to whether the address is IPv6.
+    expected: dict[tuple[str, str], tuple[int, bool]] = {}
+    for number, target in enumerate(targets):
+        for address in target.addresses:
+            expected[target.device, strip_prefix_length(address)] = (number, ":" in address)
     waiting = set(expected.values())
     started = time.monotonic()
     with closing(TapSocket()) as taps:

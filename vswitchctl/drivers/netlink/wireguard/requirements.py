@@ -30,10 +30,10 @@ def check_wireguard_is_available() -> None:
 def check_loopback_is_private() -> None:
     """Raise Conflict if a device other than WireGuard accepts packets for loopback addresses."""
     for directory in sorted(IPV4_SETTINGS.iterdir()):
+        if directory.name in ("lo", WIREGUARD_DEVICE):
+            continue
         with suppress(FileNotFoundError):  # The device may have been deleted in the meantime.
-            if directory.name not in ("lo", WIREGUARD_DEVICE) and int(
-                (directory / "route_localnet").read_text()
-            ):
+            if int((directory / "route_localnet").read_text()):
                 setting = f"net/ipv4/conf/{directory.name}/route_localnet"
                 raise Conflict(
                     f"the kernel setting {setting} lets the host accept forged, unencrypted tunnel packets",
