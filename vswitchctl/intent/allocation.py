@@ -20,7 +20,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.intent.rule_places import allocate_rule_numbers
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored, zone_entity
 from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_names
@@ -135,7 +135,9 @@ def _allocate(
         return (number for number in candidates if number not in held and used.is_free(host, number))
 
     free = dict[str, Iterator[int]]()
-    for name in (name for name in chain(everywhere, local) if name not in numbers):
+    for name in chain(everywhere, local):
+        if name in numbers:
+            continue
         host = users[name]
         if host not in free:
             free[host] = free_numbers(host)
@@ -245,7 +247,19 @@ class ResourceClaim(NamedTuple):
 
     host: str
     what: str
-    entity: str
+    entity: EntityId
+
+
+class Resource(NamedTuple):
+    """The parts of a claimed resource, such as 'dev:eth0' or 'subnet:10.1.0.0/24'."""
+
+    kind: str
+    name: str
+
+
+def split_resource(resource: str) -> Resource:
+    kind, _, name = resource.partition(":")
+    return Resource(kind, name)
 
 
 def claims(
@@ -270,26 +284,31 @@ def claims(
             yield ResourceClaim(switch.manager, f"dev:{bridge}", Section.NODES.id(bridge))
             yield ResourceClaim(place, f"openflow:{session}", Section.NODES.id(bridge))
     yield from _exit_claims(topology)
-    for end, place in zone_users(topology).items() if zones else ():
-        if zones and end in zones:
-            yield ResourceClaim(place, f"zone:{zones[end]}", zone_entity(end))
+    if zones:
+        yield from _zone_claims(topology, zones)
     for network, vni in (vnis or {}).items():
         yield ResourceClaim(EVERYWHERE, f"vni:{vni}", Section.NETWORKS.id(network))
     for network, name in libvirt_names(topology).items():
         for host in topology.hosts or (HOME,):
             yield ResourceClaim(host, f"libvirt:{name}", Section.NETWORKS.id(network))
-    for bridge, kind, port in sorted({(end.bridge, end.kind, end.port) for end in tunnel_ends(topology)}):
+    tunnel_ports = {(end.bridge, end.kind, end.port) for end in tunnel_ends(topology)}
+    for bridge, kind, port in sorted(tunnel_ports):
         yield ResourceClaim(places.get(bridge, HOME), f"{kind}:{port}", Section.NODES.id(bridge))
+
+
+def _zone_claims(topology: Topology, zones: Mapping[str, int]) -> Iterable[ResourceClaim]:
+    for user, place in zone_users(topology).items():
+        if user in zones:
+            yield ResourceClaim(place, f"zone:{zones[user]}", zone_entity(user))
 
 
 def _exit_claims(topology: Topology) -> Iterable[ResourceClaim]:
     """Yield the device, the routes and the ports that each router with `through_host` takes on its host."""
     for found in find_exits(topology):
-        resources = (
-            f"dev:{found.device}",
-            *(f"subnet:{prefix}" for prefix in dict.fromkeys((*found.public, *found.private))),
-            *(f"port:{protocol} {ports}" for protocol, ports in found.ports),
-        )
+        subnets = dict.fromkeys((*found.public, *found.private))
+        resources = [f"dev:{found.device}"]
+        resources += [f"subnet:{prefix}" for prefix in subnets]
+        resources += [f"port:{protocol} {ports}" for protocol, ports in found.ports]
         for resource in resources:
             yield ResourceClaim(found.host, resource, Section.ROUTERS.id(found.router))
 
@@ -304,18 +323,19 @@ def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:
             yield ResourceClaim(name, f"dev:{host.underlay}", Section.HOSTS.id(name))
 
 
-_NodeResources = list[tuple[str, str, str, bool]]
+_NodeResources = list[tuple[str, str, EntityId, bool]]
 
 
 @derived_index("nodes")
 def _resources_of_nodes(_: Topology, appended: Appended[_NodeResources]) -> _NodeResources:
     """Return (node, resource, ID of the node, whether it is a VM) for each resource of a node."""
-    return (appended.earlier or []) + [
-        (name, resource, Section.NODES.id(name), type(node) is Vm)
-        for name, node in appended.entries
-        if type(node) is Vm or not isinstance(node, Spanning)
-        for resource in _node_resources(name, node)
-    ]
+    resources = list(appended.earlier or [])
+    for name, node in appended.entries:
+        is_vm = type(node) is Vm
+        if is_vm or not isinstance(node, Spanning):
+            for resource in _node_resources(name, node):
+                resources.append((name, resource, Section.NODES.id(name), is_vm))
+    return resources
 
 
 def _node_resources(name: str, node: Node) -> Iterable[str]:

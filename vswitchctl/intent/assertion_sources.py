@@ -14,14 +14,21 @@ from vswitchctl.model.document.topology import Expect, list_assertions
 
 def pack_assertion_sources(expect: Expect, sources: Mapping[str, str]) -> str:
     """Return a JSON object with all lines. Without assertions, return the plain line of the section."""
-    lines = {one.entity: line for one in list_assertions(expect) if (line := sources.get(one.entity))}
-    own = sources.get("expect", "")
-    return json.dumps({"expect": own, **lines}, separators=(",", ":")) if lines else own
+    lines: dict[str, str] = {}
+    for assertion in list_assertions(expect):
+        line = sources.get(assertion.entity)
+        if line:
+            lines[assertion.entity] = line
+    section_line = sources.get("expect", "")
+    if not lines:
+        return section_line
+    return json.dumps({"expect": section_line, **lines}, separators=(",", ":"))
 
 
 def unpack_assertion_sources(text: str) -> dict[str, str]:
     lines = {"expect": text}
     with suppress(ValueError):  # The text is a plain line.
-        if isinstance(packed := json.loads(text), dict):
+        packed = json.loads(text)
+        if isinstance(packed, dict):
             lines = packed
     return {entity: line for entity, line in lines.items() if line and isinstance(line, str)}

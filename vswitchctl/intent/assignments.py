@@ -56,8 +56,12 @@ def assign_joined_vm(
     for host in hosts - {new_host}:
         yield delete_rows(MEMBER, host=host, topology=topology, domain=domain)
     # Only the needed locks are transferred, because a forged one could collide with a row of the new host.
-    subjects = {subject for row in rows if row.host == new_host for subject in lock_subjects(row)}
-    yield from (lock_transfer(topology, subject, domain, new_host) for subject in sorted(subjects))
+    subjects = set[str]()
+    for row in rows:
+        if row.host == new_host:
+            subjects.update(lock_subjects(row))
+    for subject in sorted(subjects):
+        yield lock_transfer(topology, subject, domain, new_host)
     notes = {"topology": topology, "network": "", "name": domain}
     yield {"op": "delete", "table": MEMBER, "where": [*_where(**notes), ["host", "!=", new_host]]}
     for kind in (HANDOVER, DISPUTE):

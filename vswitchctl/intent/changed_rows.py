@@ -47,8 +47,17 @@ def rebuild_rows(old_rows: Part | None, after: Stored, *, reuse: bool = False) -
     if reuse and old_rows is not None:
         rows = to_shared_part(after, old_rows)
     else:
-        numbers = after.zones, after.meters, after.vnis, after.places
-        rows = to_part(after.topology, after.sources, after.tags, after.home, old_rows, *numbers)
+        rows = to_part(
+            after.topology,
+            after.sources,
+            after.tags,
+            after.home,
+            old_rows,
+            after.zones,
+            after.meters,
+            after.vnis,
+            after.places,
+        )
     check_storable_strings(rows)
     return rows
 
@@ -69,7 +78,7 @@ def can_edit_rows(change: ChangeSet, before: Stored, after: Stored) -> bool:
         return True
     if len(nodes) != 1 or change.order or change.settings or not change.sections <= {"nodes", "links"}:
         return False
-    ((name, node),) = nodes.items()
+    name, node = next(iter(nodes.items()))
     versions = node, before.topology.nodes.get(name)
     if not all(version is None or isinstance(version, EndpointNode) for version in versions):
         return False
@@ -125,8 +134,7 @@ def _with_node(rows: Part, name: str, before: Topology, after: Stored) -> Part:
     old_node = before.nodes.get(name)
     node = after.topology.nodes.get(name)
     if old_node is None:
-        siblings = (row for held in NODE_COLUMNS.values() for row in rows.parts[held.column].values())
-        position = max((row.columns["position"] for row in siblings), default=0) + POSITION_STRIDE
+        position = _last_node_position(rows) + POSITION_STRIDE
     else:
         column = NODE_COLUMNS[old_node.kind].column
         position = rows.parts[column][name, 0].columns["position"]
@@ -141,6 +149,13 @@ def _with_node(rows: Part, name: str, before: Topology, after: Stored) -> Part:
         rows = with_child(rows, NODE_COLUMNS[node.kind].column, node_rows)
         node_rows.columns["position"] = position
     return rows
+
+
+def _last_node_position(rows: Part) -> int:
+    positions: list[int] = []
+    for held in NODE_COLUMNS.values():
+        positions += [row.columns["position"] for row in rows.parts[held.column].values()]
+    return max(positions, default=0)
 
 
 def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: Mapping[str, str]) -> Part:
@@ -158,18 +173,18 @@ def check_storable_strings(part: Part) -> None:
 
     The JSON parser of Open vSwitch rejects NUL, and UTF-8 cannot encode surrogates.
     """
-    errors = tuple(
-        (
-            f"{row.table.name} '{row.columns.get('name', '')}': the field '{column}' contains the "
-            f"character {character!r}, which the intent database cannot store; remove the character"
-        )
-        for row in _new_rows(part)
-        for column, value in row.columns.items()
-        if value and value.__class__ is not int
-        for character in _unstorable_characters(value)
-    )
+    errors = []
+    for row in _new_rows(part):
+        for column, value in row.columns.items():
+            if not value or value.__class__ is int:
+                continue
+            for character in _unstorable_characters(value):
+                errors.append(
+                    f"{row.table.name} '{row.columns.get('name', '')}': the field '{column}' contains the "
+                    f"character {character!r}, which the intent database cannot store; remove the character"
+                )
     if errors:
-        raise InvalidTopology(errors)
+        raise InvalidTopology(tuple(errors))
 
 
 def _new_rows(part: Part) -> Iterator[Part]:
@@ -189,8 +204,8 @@ def _unstorable_characters(value: Value) -> list[str]:
         return _UNSTORABLE.findall(value)
     if isinstance(value, dict):
         value = [*value, *value.values()]
-    return (
-        [character for text in value for character in _unstorable_characters(text)]
-        if isinstance(value, list)
-        else []
-    )
+    characters = []
+    if isinstance(value, list):
+        for item in value:
+            characters += _unstorable_characters(item)
+    return characters

@@ -118,14 +118,16 @@ def _encode_directions(value: BothWays | None) -> Any:
         return []
     limits = {key: limit for key, limit in value if limit is not None}
     is_symmetric = len(limits) == 2 and len(set(limits.values())) == 1
-    return [
-        str(limits["in"]) if is_symmetric else " ".join(f"{key}={limit}" for key, limit in limits.items())
-    ]
+    if is_symmetric:
+        return [str(limits["in"])]
+    return [" ".join(f"{key}={limit}" for key, limit in limits.items())]
 
 
 def _decode_directions(column: Any) -> Any:
-    if not column or "=" not in column[0]:
-        return column[0] if column else None
+    if not column:
+        return None
+    if "=" not in column[0]:
+        return column[0]
     return dict(re.findall(r"(in|out)=(.+?)(?= out=|$)", column[0]))
 
 

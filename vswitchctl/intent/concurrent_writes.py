@@ -12,13 +12,14 @@ def refuse_outdated(name: str, expected: int | None, generation: int) -> None:
     """Raise Outdated if the topology is not at the `expected` generation. None accepts any generation."""
     if expected in (None, generation):
         return
-    message = (
-        f"topology '{name}' changed in the meantime: the request expects generation {expected}, "
-        f"but the topology is at generation {generation}"
-        if generation
-        else (
+    if generation:
+        message = (
+            f"topology '{name}' changed in the meantime: the request expects generation {expected}, "
+            f"but the topology is at generation {generation}"
+        )
+    else:
+        message = (
             f"topology '{name}' does not exist, but the request expects generation {expected} of that "
             "topology"
         )
-    )
     raise Outdated(message, "run the plan again and review the changes")

@@ -56,7 +56,10 @@ def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed |
 
     The version must match, because older releases of vswitchctl leave stale confirmation rows behind.
     """
-    return next((pending for pending in unconfirmed(tables) if pending[:2] == (topology, generation)), None)
+    for pending in unconfirmed(tables):
+        if pending.topology == topology and pending.generation == generation:
+            return pending
+    return None
 
 
 def read_with_unconfirmed(

@@ -80,6 +80,7 @@ class IntentIdl(ReplicaIdl):
     If `only` names a host, the replica holds only that host's topologies. The replica must then request the
     rows of each new topology from the server.
 
+    - `announced` is false if a topology has changed since the last call of `on_change`.
     - `half` is true while requested rows are missing. The replica must not be used during that time.
     - `touched` maps each changed row's UUID to its changed columns. An added or deleted row maps to None.
     - `member_changes` counts the changes to the rows of table Member.
@@ -123,7 +124,8 @@ class IntentIdl(ReplicaIdl):
         self.unsaved.note(table, row.uuid, None if updates is None else updates._data)
         self.tokens_touched |= table == TOKENS
         self.arrivals_touched |= table == ARRIVAL
-        self.member_changes += table == MEMBER
+        if table == MEMBER:
+            self.member_changes += 1
         if event == idl.ROW_DELETE and table in (APPLIED, HOST):
             self.report_lost |= getattr(row, HOST_REPORT_TABLES[table]) == self.reporting_host
         if table in (HOST, HOST_ADDRESS) and (updates is None or "address" in updates._data):
@@ -133,7 +135,10 @@ class IntentIdl(ReplicaIdl):
         columns = None if updates is None else set(updates._data)
         before = self.touched.get(row.uuid, columns)
         self.rewritten |= columns is not None and before is None
-        self.touched[row.uuid] = None if columns is None or before is None else columns | before
+        if columns is None or before is None:
+            self.touched[row.uuid] = None
+        else:
+            self.touched[row.uuid] = columns | before
         self.announced = False
         self.unread = True
 
@@ -196,7 +201,10 @@ class IntentIdl(ReplicaIdl):
         Otherwise, the client would mistake the server for an outdated member of the old cluster.
         """
         rows = self.server_tables["Database"].rows.values() if self.server_tables is not None else ()
-        cluster = frozenset(id for row in rows if row.name == DATABASE for id in row.cid)
+        cluster: frozenset[Any] = frozenset()
+        for row in rows:
+            if row.name == DATABASE:
+                cluster = cluster.union(row.cid)
         if cluster and cluster != self._cluster:
             self._cluster = cluster
             self._min_index = 0
@@ -225,7 +233,8 @@ class IntentIdl(ReplicaIdl):
         """Return the rows that changed since the last call. The caller must hold the connection's lock."""
         touched = self.touched
         self.touched = {}
-        self.unread = self.rewritten = False
+        self.unread = False
+        self.rewritten = False
         return touched
 
     @property

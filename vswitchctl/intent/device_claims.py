@@ -6,14 +6,23 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from ipaddress import ip_network
+from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.allocation import EVERYWHERE, claims
+from vswitchctl.intent.allocation import EVERYWHERE, claims, split_resource
 from vswitchctl.intent.rows import Key, Part
 from vswitchctl.model.document.placement import UDP_PORTS
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.through_host import port_range
+
+
+class _Extent(NamedTuple):
+    """The bounds of a claimed subnet or range of ports, in a number space such as 'IPv4' or 'tcp'."""
+
+    space: str
+    first: int
+    last: int
 
 
 class Claims(dict[tuple[str, str], Mapping[str, str]]):
@@ -22,50 +31,58 @@ class Claims(dict[tuple[str, str], Mapping[str, str]]):
     @classmethod
     def of(cls, *tables: Mapping[Key, Part]) -> Claims:
         """Merge the claim rows of several topologies."""
-        rows = (row.columns for table in tables for row in table.values())
-        return cls(((row["host"], row["device"]), row) for row in rows)
+        merged = cls()
+        for table in tables:
+            for row in table.values():
+                merged[row.columns["host"], row.columns["device"]] = row.columns
+        return merged
 
     def zones(self) -> set[tuple[str, int]]:
         """Return the reserved conntrack zones as (host, zone) pairs."""
-        return set(self._of("zone"))
+        return set(self._numbers("zone"))
 
     def vnis(self) -> set[int]:
-        return {vni for _, vni in self._of("vni")}
+        return {vni for _, vni in self._numbers("vni")}
 
     def find_conflict(self, host: str, resource: str) -> Mapping[str, str] | None:
         """Return the claim of the same resource, or of an overlapping subnet or range of ports."""
         wanted = _extent(resource)
         if wanted is None:
             return self.get((host, resource))
-        space, first, last = wanted
-        extents = self._extents.get((host, space), ())
-        return next((row for low, high, row in extents if low <= last and first <= high), None)
+        for extent, row in self._extents.get((host, wanted.space), ()):
+            if extent.first <= wanted.last and wanted.first <= extent.last:
+                return row
+        return None
 
     @cached_property
-    def _extents(self) -> Mapping[tuple[str, str], list[tuple[int, int, Mapping[str, str]]]]:
-        extents = defaultdict[tuple[str, str], list[tuple[int, int, Mapping[str, str]]]](list)
+    def _extents(self) -> Mapping[tuple[str, str], list[tuple[_Extent, Mapping[str, str]]]]:
+        """Map (host, number space) to the claimed extents, each with its row."""
+        extents = defaultdict[tuple[str, str], list[tuple[_Extent, Mapping[str, str]]]](list)
         for (host, resource), row in self.items():
             extent = _extent(resource)
             if extent is not None:
-                extents[host, extent[0]].append((extent[1], extent[2], row))
+                extents[host, extent.space].append((extent, row))
         return extents
 
-    def _of(self, wanted: str) -> Iterator[tuple[str, int]]:
+    def _numbers(self, kind: str) -> Iterator[tuple[str, int]]:
+        """Yield the host and the number of each claim of one kind, such as 'zone'."""
         for host, resource in self:
-            kind, _, number = resource.partition(":")
-            if kind == wanted:
+            # Every write reads the claims of the whole site, for which `split_resource` is too slow.
+            claimed_kind, _, number = resource.partition(":")
+            if claimed_kind == kind:
                 yield host, int(number)
 
 
-def _extent(resource: str) -> tuple[str, int, int] | None:
+def _extent(resource: str) -> _Extent | None:
     """Return the number space and the bounds of a claimed subnet or range of ports."""
-    kind, _, name = resource.partition(":")
+    kind, name = split_resource(resource)
     if kind == "subnet":
         subnet = ip_network(name)
-        return f"IPv{subnet.version}", int(subnet[0]), int(subnet[-1])
+        return _Extent(f"IPv{subnet.version}", int(subnet[0]), int(subnet[-1]))
     if kind == "port":
         protocol, _, ports = name.partition(" ")
-        return protocol, port_range(ports)[0], port_range(ports)[-1]
+        numbers = port_range(ports)
+        return _Extent(protocol, numbers[0], numbers[-1])
     return None
 
 
@@ -74,7 +91,8 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
 
     The resource may be in use in the same topology or in a different topology.
     """
-    for name, network in topology.networks.items() if topology.hosts else ():
+    networks_with_vnis = topology.networks if topology.hosts else {}
+    for name, network in networks_with_vnis.items():
         owner = others.get((EVERYWHERE, f"vni:{network.vni}"))
         if owner:
             raise Conflict(
@@ -96,6 +114,7 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
         own_claims[host, resource] = entity
         other_claim = others.find_conflict(host, resource)
         if other_claim is not None:
+            remedy = _conflict_remedy(resource, entity)
             raise Conflict(
                 (
                     f"topology '{other_claim['topology']}' already "
@@ -103,17 +122,12 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
                     f"'{host}' for its object {other_claim['entity']}. Topology '{topology.name}' "
                     f"cannot use the same resource for its object {entity}"
                 ),
-                ", or ".join(
-                    (
-                        _conflict_remedy(resource, entity),
-                        f"destroy topology '{other_claim['topology']}' first",
-                    )
-                ),
+                f"{remedy}, or destroy topology '{other_claim['topology']}' first",
             )
 
 
-def _describe_resource(what: str) -> str:
-    kind, _, name = what.partition(":")
+def _describe_resource(resource: str) -> str:
+    kind, name = split_resource(resource)
     if kind in UDP_PORTS:
         return f"UDP port {name} for {kind} tunnels"
     if kind == "openflow":
@@ -128,9 +142,9 @@ def _describe_resource(what: str) -> str:
     return f"network namespace '{name}'" if kind == "netns" else f"device '{name}'"
 
 
-def _conflict_remedy(what: str, entity: str) -> str:
+def _conflict_remedy(resource: str, entity: EntityId) -> str:
     """Return advice on how the user can resolve a conflict over a resource."""
-    kind, _, name = what.partition(":")
+    kind, name = split_resource(resource)
     if kind in UDP_PORTS:
         return (
             "give the link or overlay another 'port' (all tunnels of a host that use the same UDP port "

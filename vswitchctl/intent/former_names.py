@@ -25,7 +25,10 @@ def machine_names(rows: Rows) -> set[str]:
     Only the hosts of a cluster register an address.
     """
     hosts = rows[HOST].values()
-    return {row["name"] for row in hosts} if len({row["address"] for row in hosts} - {""}) <= 1 else set()
+    addresses = {row["address"] for row in hosts} - {""}
+    if len(addresses) > 1:
+        return set()
+    return {row["name"] for row in hosts}
 
 
 def hosts_of(topology: dict[str, Any]) -> set[str]:
@@ -35,15 +38,23 @@ def hosts_of(topology: dict[str, Any]) -> set[str]:
 
 def listed_names(rows: Rows) -> set[str]:
     """Return the hosts that a topology lists under its `hosts` key. Only the user can change these."""
-    return {host for row in rows[TOPOLOGY.name].values() if elements(row["hosts"]) for host in hosts_of(row)}
+    names = set[str]()
+    for row in rows[TOPOLOGY.name].values():
+        if elements(row["hosts"]):
+            names |= hosts_of(row)
+    return names
 
 
 def choose_name(rows: Rows, others: Set[str], name: str) -> str:
     """Return the name under which the topologies run: `name` if possible, or else one of `others`."""
-    in_use = {host for row in rows[TOPOLOGY.name].values() for host in hosts_of(row)}
+    in_use = set[str]()
+    for row in rows[TOPOLOGY.name].values():
+        in_use |= hosts_of(row)
     for used in (listed_names(rows), in_use):
-        if name in used or not used.isdisjoint(others):
-            return name if name in used else min(used & others)
+        if name in used:
+            return name
+        if not used.isdisjoint(others):
+            return min(used & others)
     return name
 
 
@@ -75,7 +86,8 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
         home = row["home"]
         hosts = hosts_of(row)
         if elements(row["hosts"]):
-            if name not in hosts and (listed := sorted(hosts.intersection(former))):
+            listed = sorted(hosts.intersection(former))
+            if name not in hosts and listed:
                 adoption.problems.append(
                     f"topology '{topology}' does not run on this host, because it lists the host "
                     f"'{listed[0]}', and this host is called '{name}'. Replace the name in the topology file "

@@ -80,7 +80,10 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
         if not lagging
     ]
     name = before.topology.name
-    if owners and (hosts := _registered(tables) & (before.hosts | reporting_hosts(tables, name))):
+    if not owners:
+        return operations
+    hosts = _registered(tables) & (before.hosts | reporting_hosts(tables, name))
+    if hosts:
         row = {
             "topology": name,
             "generation": generation,
@@ -123,13 +126,15 @@ def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
     A host that has removed its part of a topology has no entry (see `await_removal`).
     """
     hosts: dict[str, Collection[str]] = {row.name: row.on for row in tables[TOPOLOGY.name].rows.values()}
-    progress = {(name, host): 0 for name in hosts for host in hosts[name]}
+    progress = {}
+    for name, topology_hosts in hosts.items():
+        for host in topology_hosts:
+            progress[name, host] = 0
     # After a reboot, a host may return to the last confirmed generation (see `saved_rows.py`).
     confirmed = {row.topology: row.back for row in tables[CONFIRMATION].rows.values()}
     for row in tables[APPLIED].rows.values():
-        name, host, generation, status = read_columns(
-            row, ("topology", "host", "generation", "status")
-        ).values()
+        report = read_columns(row, ("topology", "host", "generation", "status"))
+        name, host, generation, status = report.values()
         is_applied = status == Status.IN_SYNC.value
         progress[name, host] = min(generation, confirmed.get(name, generation)) if is_applied else 0
     return progress

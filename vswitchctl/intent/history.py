@@ -175,11 +175,12 @@ def _create_merge_patch(
                 merge[key] = nested_patch
         elif key not in source or value != old_value:
             merge[key] = value
-    if _has_order(path) and list(target) != [
-        *(key for key in source if key in target),
-        *(key for key in target if key not in source),
-    ]:
-        order["/".join(path)] = list(target)
+    if _has_order(path):
+        # A merge patch leaves the existing keys in their places, and appends the new keys.
+        kept_keys = [key for key in source if key in target]
+        new_keys = [key for key in target if key not in source]
+        if list(target) != kept_keys + new_keys:
+            order["/".join(path)] = list(target)
     return merge
 
 
@@ -264,19 +265,17 @@ def summary(before: Form, after: Form) -> str:
     new = after.get("topology", {})
     if not old or not new:
         return describe_contents(old or new)
-    descriptions = [
-        text
-        for section in NOUNS
-        for text in _describe_section_changes(section, old.get(section, {}), new.get(section, {}))
-    ]
+    descriptions: list[str] = []
+    for section in NOUNS:
+        descriptions += _describe_section_changes(section, old.get(section, {}), new.get(section, {}))
     descriptions += [
         f"{name} changed" for name in ("description", "expect", "sflow") if old.get(name) != new.get(name)
     ]
+    if not descriptions:
+        return "order changed"
+    text = ", ".join(descriptions[:MAX_SUMMARY_ITEMS])
     more = len(descriptions) - MAX_SUMMARY_ITEMS
-    return (
-        ", ".join(descriptions[:MAX_SUMMARY_ITEMS]) + (f", and {more} more" if more > 0 else "")
-        or "order changed"
-    )
+    return f"{text}, and {more} more" if more > 0 else text
 
 
 def describe_contents(topology: Mapping[str, Any]) -> str:
@@ -307,15 +306,18 @@ def entity_summary(change: ChangeSet, before: Topology) -> str:
 
     Return '' if anything else has changed too, apart from links.
     """
-    changed = [
-        (section, name, entity)
-        for section, entities in change.entities.items()
-        if section != "links"
-        for name, entity in entities.items()
-    ]
+    changed = []
+    for section, entities in change.entities.items():
+        if section != "links":
+            changed += [(section, name, entity) for name, entity in entities.items()]
     if len(changed) != 1 or change.settings:
         return ""
     section, name, entity = changed[0]
-    action = "removed" if entity is None else "changed" if name in getattr(before, section) else "added"
+    if entity is None:
+        action = "removed"
+    elif name in getattr(before, section):
+        action = "changed"
+    else:
+        action = "added"
     rules = f" ({counted(len(entity), 'rule')})" if isinstance(entity, tuple) else ""
     return f"{NOUNS[section]} {name} {action}{rules}"

@@ -42,7 +42,9 @@ class StoredHistory:
         Pass 0 if the topology does not exist. A history becomes outdated if the topology is changed by an
         older vswitchctl that records no history.
         """
-        return bool(self.destroyed) if generation == 0 else self.latest == generation and not self.destroyed
+        if generation == 0:
+            return bool(self.destroyed)
+        return self.latest == generation and not self.destroyed
 
     def views(self) -> tuple[Generation, ...]:
         return tuple(
@@ -61,7 +63,10 @@ class StoredHistory:
 
     def last_text_row(self, number: int) -> Any:
         """Return the row with the last text up to a generation, or None if the topology has had none."""
-        while (row := self.rows.get(number)) is not None and row.kind != "destroy":
+        while number in self.rows:
+            row = self.rows[number]
+            if row.kind == "destroy":
+                break
             if _has_text(row):
                 return row
             number -= 1
@@ -99,10 +104,9 @@ def read_histories(tables: Any) -> dict[str, StoredHistory]:
 
 
 def _decode_history(row: Any) -> StoredHistory:
-    rows = sorted(
-        ((generation.number, generation) for generation in row.generations), key=lambda pair: pair[0]
-    )
-    return StoredHistory(row, row.latest, row.destroyed, dict(rows))
+    generations = sorted(row.generations, key=lambda generation: generation.number)
+    rows = {generation.number: generation for generation in generations}
+    return StoredHistory(row, row.latest, row.destroyed, rows)
 
 
 def _to_datetime(milliseconds: int) -> datetime | None:

@@ -17,6 +17,7 @@ from vswitchctl.intent.joined_nic_notes import (
     ZONE,
     Note,
     Reservation,
+    split_subject,
 )
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored
@@ -111,7 +112,7 @@ class JoinedNicRowBuilder:
     def avoid(self, locks: Iterable[Note]) -> None:
         """Exclude the IP addresses and conntrack zones in `locks` from allocation to other VMs."""
         for lock in locks:
-            kind, _, value = lock.subject.partition(" ")
+            kind, value = split_subject(lock.subject)
             if kind == ZONE and value.isdecimal() and len(value) <= len(str(LAST_ZONE)):
                 self._zones.add(int(value))
             elif kind == ADDRESS:
@@ -125,16 +126,15 @@ class JoinedNicRowBuilder:
         If the NIC was on any host before, it keeps its IP addresses, conntrack zone and meter ID.
         """
         former_rows = self._former[nic.domain, nic.mac]
-        own_row = next(
-            (member for member in former_rows if member.host == self._host and member in self._reported_set),
-            None,
-        )
+        own_row = self._find_own_row(former_rows)
         former = own_row or next(iter(former_rows), None)
         ip, problem = self._addresses(nic, former)
-        if self._quota is not None and (exceeded := self._quota.take(nic.network, ip.split())):
-            self._network(nic.network).release((nic.domain, nic.mac), ip.split())
-            ip = ""
-            problem = exceeded
+        if self._quota is not None:
+            exceeded = self._quota.take(nic.network, ip.split())
+            if exceeded:
+                self._network(nic.network).release((nic.domain, nic.mac), ip.split())
+                ip = ""
+                problem = exceeded
         if former is not None:
             zone = former.zone
             meter = former.meter
@@ -144,13 +144,21 @@ class JoinedNicRowBuilder:
         else:
             zone = next(number for number in _candidate_zones(nic.topology) if number not in self._zones)
             meter = next(number for number in reversed(NUMBERS) if number not in self._meters)
-            self._last_since = since = (self._last_since // SINCE_STRIDE + 1) * SINCE_STRIDE
+            since = (self._last_since // SINCE_STRIDE + 1) * SINCE_STRIDE
+            self._last_since = since
             self._zones.add(zone)
             self._meters.add(meter)
         return JoinedNic(
             self._host, nic.topology, nic.network, nic.portgroup, nic.domain, nic.name, nic.mac,
             nic.problem or problem, ip, zone, meter, since, nic.exact_name, self._name_ranks.rank(nic),
         )  # fmt: skip
+
+    def _find_own_row(self, rows: Iterable[JoinedNic]) -> JoinedNic | None:
+        """Return the first of the rows that this host has in the database now."""
+        for row in rows:
+            if row.host == self._host and row in self._reported_set:
+                return row
+        return None
 
     def _addresses(self, nic: JoiningNic, former: JoinedNic | None) -> tuple[str, str]:
         """Allocate the IP addresses of a NIC.
@@ -173,12 +181,10 @@ class JoinedNicRowBuilder:
             former_addresses = reservation.addresses
             pool.release(reservation.note, former_addresses)
         # After a subnet has changed, all hosts with a row for the NIC must agree on its new address.
-        copies = [
-            address
-            for row in self._former[holder]
-            if row.host != self._host and row.network == nic.network and row in self._reported_set
-            for address in row.ip.split()
-        ]
+        copies = []
+        for row in self._former[holder]:
+            if row.host != self._host and row.network == nic.network and row in self._reported_set:
+                copies += row.ip.split()
         kept = [*former_addresses, *copies]
         try:
             try:
@@ -197,7 +203,8 @@ class JoinedNicRowBuilder:
 
     def _network(self, name: str) -> NetworkAddresses:
         if name not in self._networks:
-            self._networks[name] = pool = NetworkAddresses(self._topology, name)
+            pool = NetworkAddresses(self._topology, name)
+            self._networks[name] = pool
             for member in self._reported:
                 if member.network == name:
                     pool.hold((member.domain, member.mac), member.ip.split())

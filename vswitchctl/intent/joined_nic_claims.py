@@ -1,7 +1,7 @@
 """Resolve conflicts between hosts that claim the same VM, address, name or conntrack zone.
 
 Each VM is owned by one host, which the code calls the holder. A host gains ownership by locking the VM in the
-database, or through a handover from the previous owner (see `member_notes.py`).
+database, or through a handover from the previous owner (see `joined_nic_notes.py`).
 
 If the owner dies, the cluster transfers the owner's locks (see `recovery_commands.py`).
 
@@ -31,6 +31,7 @@ from vswitchctl.intent.joined_nic_notes import (
     Notes,
     dispute_note,
     lock_subjects,
+    split_subject,
     veto_note,
 )
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim, node_name
@@ -42,14 +43,12 @@ from vswitchctl.runtime.time_scale import scaled
 TAKEOVER_TIMEOUT = scaled(10.0)
 """The host that owns a VM has this many seconds to dispute another host's claim on the VM."""
 
+# Penalty points decide a conflict between two VM NICs. The NIC with fewer points wins.
+# A NIC gets points if it uses another VM's name, address or conntrack zone, or if the host that reports it
+# does not own the VM. `topology/joined_nics.py` rejects the losing NIC.
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
 _NOT_IN_TOPOLOGY = 1 << 10
 _NOT_THE_HOLDER = 1 << 11
-"""Penalty points that decide a conflict between two VM NICs. The NIC with fewer points wins.
-
-A NIC gets points if it uses another VM's name, address or conntrack zone, or if the host that reports it does
-not own the VM. `topology/joined_nics.py` rejects the losing NIC.
-"""
 
 _ABOVE_ANY_SINCE = 1 << 64
 
@@ -222,22 +221,9 @@ class Claims:
 
         There is no penalty if the other VM has stopped using the reserved value.
         """
-        locks = self._notes.locks
-        held = [row for row in self._penalties if row.host == self.holders[row.domain]] if locks else []
-        contested = {
-            subject
-            for row in held
-            for subject in lock_subjects(row)
-            if subject in locks and locks[subject].domain != row.domain
-        }
-        users = defaultdict[str, list[JoinedNic]](list)
-        for row in held if contested else ():
-            for subject in lock_subjects(row):
-                if subject in contested:
-                    users[subject].append(row)
-        for subject, rows in users.items():
-            lock = locks[subject]
-            kind = subject.partition(" ")[0]
+        for subject, rows in self._users_of_contested_locks().items():
+            lock = self._notes.locks[subject]
+            kind = split_subject(subject).kind
             if kind == VM:
                 continue
             others = [row for row in rows if row.domain != lock.domain]
@@ -246,6 +232,26 @@ class Claims:
                     self._penalties[row] += _PENALTIES[kind]
             elif kind in (MAC, ADDRESS) and lock.host != rows[0].host:
                 self._report_unused_lock(lock.host, subject, rows[0])
+
+    def _users_of_contested_locks(self) -> Mapping[str, list[JoinedNic]]:
+        """Map each lock that a VM needs, but that another VM has, to all NICs that need the lock."""
+        locks = self._notes.locks
+        if not locks:
+            return {}
+        held = [row for row in self._penalties if row.host == self.holders[row.domain]]
+        contested = set[str]()
+        for row in held:
+            for subject in lock_subjects(row):
+                if subject in locks and locks[subject].domain != row.domain:
+                    contested.add(subject)
+        if not contested:
+            return {}
+        users = defaultdict[str, list[JoinedNic]](list)
+        for row in held:
+            for subject in lock_subjects(row):
+                if subject in contested:
+                    users[subject].append(row)
+        return users
 
     def _report_unused_lock(self, host: str, subject: str, row: JoinedNic) -> None:
         reason = (
@@ -270,7 +276,11 @@ def nic_identities(rows: Iterable[JoinedNic]) -> dict[tuple[str, str], JoinedNic
 
     Both keys are needed because a topology can refer to a VM by UUID or by name.
     """
-    return {(domain.lower(), row.mac): row for row in rows for domain in (row.domain, row.name)}
+    identities = {}
+    for row in rows:
+        identities[row.domain.lower(), row.mac] = row
+        identities[row.name.lower(), row.mac] = row
+    return identities
 
 
 def _impersonation_error(row: JoinedNic, local_nics: Mapping[tuple[str, str], JoinedNic]) -> str:

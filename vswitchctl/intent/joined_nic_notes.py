@@ -25,27 +25,27 @@ from uuid import UUID, uuid5
 from vswitchctl.drivers.ovsidl import read_decoded
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.runtime.memo import function_cache
 
+# The kinds of VM ownership records in the database. See `Note`.
 LOCK = "lock"
 HANDOVER = "handover"
 DISPUTE = "dispute"
 VETO = "veto"
 RESERVATION = "reservation"
 VOID = "void"
-"""The kinds of VM ownership records in the database. See `Note`.
+"""Marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves."""
 
-VOID marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves.
-"""
-
+# The prefixes of database lock names. For example, a MAC address is locked as 'mac <address>'.
 VM = "vm"
 MAC = "mac"
 ADDRESS = "address"
 NAME = "name"
 ZONE = "zone"
-"""The prefixes of database lock names. For example, a MAC address is locked as 'mac <address>'."""
+
 
 _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 
@@ -123,6 +123,18 @@ class Reservation(NamedTuple):
     addresses: list[str]
 
 
+class LockSubject(NamedTuple):
+    """The parts of a lock's name. For 'address web 10.1.0.7', the value is 'web 10.1.0.7'."""
+
+    kind: str
+    value: str
+
+
+def split_subject(subject: str) -> LockSubject:
+    kind, _, value = subject.partition(" ")
+    return LockSubject(kind, value)
+
+
 @function_cache(maxsize=16384)
 def lock_subjects(member: JoinedNic) -> tuple[str, ...]:
     """Return the names of the database locks that a VM NIC needs.
@@ -135,7 +147,7 @@ def lock_subjects(member: JoinedNic) -> tuple[str, ...]:
         f"{NAME} {member.name}",
         f"{MAC} {member.mac}",
         f"{ZONE} {member.zone}",
-        *(f"{ADDRESS} {member.network} {address.partition('/')[0]}" for address in member.ip.split()),
+        *(f"{ADDRESS} {member.network} {strip_prefix_length(address)}" for address in member.ip.split()),
     )
 
 
@@ -153,20 +165,19 @@ class Notes:
         for note in others:
             if note.kind == DISPUTE:
                 self._disputed[note.host, note.domain].add(note.other_host)
-        self.reservations = {
-            (network, mac): Reservation(note, addresses)
-            for note in others
-            if note.kind == RESERVATION and note.host == CLUSTER
-            for _, network, mac, *addresses in [note.subject.split()]
-        }
+        self.reservations: dict[tuple[str, str], Reservation] = {}
+        for note in others:
+            if note.kind == RESERVATION and note.host == CLUSTER:
+                _, network, mac, *addresses = note.subject.split()
+                self.reservations[network, mac] = Reservation(note, addresses)
 
     def reserved_addresses(self) -> dict[tuple[str, str], str]:
         """Map each reserved (network, IP address) to the MAC address for which it is reserved."""
-        return {
-            (network, address.partition("/")[0]): mac
-            for (network, mac), reservation in self.reservations.items()
-            for address in reservation.addresses
-        }
+        macs = {}
+        for (network, mac), reservation in self.reservations.items():
+            for address in reservation.addresses:
+                macs[network, strip_prefix_length(address)] = mac
+        return macs
 
     def disputed_hosts(self, host: str, domain: str) -> Set[str]:
         """Return the hosts whose claims on a VM `host` has rejected."""
@@ -178,8 +189,10 @@ class Notes:
         The list is empty if no host has locked the VM in the database.
         """
         lock = self.locks.get(f"{VM} {domain}")
-        hosts = [] if lock is None else [lock.host]
-        while hosts and (successor := self.successors.get((hosts[-1], domain))) is not None:
+        if lock is None:
+            return []
+        hosts = [lock.host]
+        while (successor := self.successors.get((hosts[-1], domain))) is not None:
             if successor in hosts:  # Avoid an endless loop if the VM returned to an earlier host.
                 return [*hosts, successor]
             hosts.append(successor)

@@ -104,8 +104,8 @@ class JoinedNicsCommand(IntentCommand):
         # Use raw operations, because the ovs library sends changes to `Row` objects before any `wait`.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
-            for guard in [revision_guard(part)] if part is not None else []:
-                txn.add_op(guard)
+            if part is not None:
+                txn.add_op(revision_guard(part))
             for guard in guard_unchanged_joined_nics(self._replica.tables, topology):
                 txn.add_op(guard)
         for member in outdated:
@@ -130,20 +130,18 @@ class JoinedNicsCommand(IntentCommand):
                 txn.add_op(note.insertion())
 
     def _own(self) -> Mapping[Key, JoinedNic]:
-        return {
-            (member.domain, member.mac): member
-            for topology_members in read_joined_nics(self._replica.tables).values()
-            for member in topology_members
-            if member.host == self._host
-        }
+        own = {}
+        for members in read_joined_nics(self._replica.tables).values():
+            for member in members:
+                if member.host == self._host:
+                    own[member.domain, member.mac] = member
+        return own
 
     def _own_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
-        return {
-            note
-            for topology_notes in notes.values()
-            for note in topology_notes.all
-            if note.host == self._host
-        }
+        own = set[Note]()
+        for topology_notes in notes.values():
+            own.update(note for note in topology_notes.all if note.host == self._host)
+        return own
 
     def _desired(self, notes: Mapping[str, Notes]) -> Mapping[Key, JoinedNic]:
         reported = read_joined_nics(self._replica.tables)
@@ -255,5 +253,9 @@ def write_joined_nics(command: JoinedNicsCommand, execute: Callable[[JoinedNicsC
 
 def _used_zones(intent: Intent, reported: Mapping[str, Collection[JoinedNic]]) -> frozenset[int]:
     """Return the conntrack zones of all topologies, which share one connection table on each host."""
-    joined = [member.zone for topology_members in reported.values() for member in topology_members]
-    return frozenset(joined).union(*(stored.zones.values() for stored in intent.values()))
+    zones = set[int]()
+    for members in reported.values():
+        zones.update(member.zone for member in members)
+    for stored in intent.values():
+        zones.update(stored.zones.values())
+    return frozenset(zones)

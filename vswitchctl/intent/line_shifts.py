@@ -9,15 +9,17 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import ItemsView, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
 from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION, Value
 from vswitchctl.model.entity_id import split_entity
+from vswitchctl.model.identifiers import split_source
 
 FIRST_RELEASE: Final = (0, 6, 0)
 """A daemon that is older than this release ignores line shifts, and would show outdated lines."""
@@ -64,7 +66,7 @@ class LineShifts:
         """Return the current 'file:line' of an object. `source` is its 'file:line' in the database."""
         ranges = self.ranges.get(split_entity(entity).section)
         if ranges and entity not in self.exceptions:
-            file, line = _split_source(source)
+            file, line = _file_and_line(source)
             for moved_file, first, last, distance in ranges:
                 if first <= line <= last and file == moved_file:
                     return f"{file}:{line + distance}"
@@ -75,6 +77,38 @@ class LineShifts:
         shifts = replace(self, exceptions=self.exceptions.difference(written))
         inside = {entity for entity, source in written.items() if shifts.current(entity, source) != source}
         return replace(shifts, exceptions=shifts.exceptions | inside)
+
+
+class ShiftedSources(Mapping[str, str]):
+    """Maps each object of a topology to its current 'file:line'.
+
+    A host usually reads only the locations of its own objects, so no location is calculated in advance.
+    """
+
+    def __init__(self, stored: dict[str, str], shifts: LineShifts) -> None:
+        self._stored = stored
+        self._shifts = shifts
+
+    def __getitem__(self, entity: str) -> str:
+        return self._shifts.current(entity, self._stored[entity])
+
+    def __contains__(self, entity: object) -> bool:
+        return entity in self._stored
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._stored)
+
+    def __len__(self) -> int:
+        return len(self._stored)
+
+    def items(self) -> ItemsView[str, str]:
+        return self._all_locations.items()
+
+    @cached_property
+    def _all_locations(self) -> dict[str, str]:
+        sections = tuple(self._shifts.ranges)
+        moved = {entity: self[entity] for entity in self._stored if entity.startswith(sections)}
+        return self._stored | moved if moved else self._stored
 
 
 def valid_shifts_text(columns: Mapping[str, Value]) -> str:
@@ -100,11 +134,16 @@ def find_shifts(
     for entity, source in current.items():
         old_source = stored.get(entity, source)
         if old_source != source:
-            (old_file, old_line) = _split_source(old_source)
-            (file, line) = _split_source(source)
+            old_file, old_line = _file_and_line(old_source)
+            file, line = _file_and_line(source)
             if file == old_file and line and old_line:
                 moved[split_entity(entity).section].append((file, old_line, line - old_line))
-    shifts = LineShifts({name: ranges for name, lines in moved.items() if (ranges := tuple(_ranges(lines)))})
+    ranges_by_section = {}
+    for section, lines in moved.items():
+        ranges = tuple(_ranges(lines))
+        if ranges:
+            ranges_by_section[section] = ranges
+    shifts = LineShifts(ranges_by_section)
     if not shifts.ranges:
         return shifts, current
     written = {
@@ -126,7 +165,9 @@ def _ranges(moved: list[tuple[str, int, int]]) -> Iterator[Range]:
             yield file, lines[0], lines[-1], distance
 
 
-def _split_source(source: str) -> tuple[str, int]:
+def _file_and_line(source: str) -> tuple[str, int]:
     """Split 'file:line'. The line is 0 if the location has another form."""
-    file, _, line = source.rpartition(":")
-    return file, int(line) if line.isdecimal() and len(line) <= MAX_LINE_DIGITS else 0
+    file, line = split_source(source)
+    if line.isdecimal() and len(line) <= MAX_LINE_DIGITS:
+        return file, int(line)
+    return file, 0

@@ -39,7 +39,7 @@ class MigrationRows(NamedTuple):
 
     def migrations(self) -> tuple[MigrationView, ...]:
         """Return the migrations, oldest first, including the details that their source hosts reported."""
-        return tuple(self._told(record) for record in self.records())
+        return tuple(self._with_departure(record) for record in self.records())
 
     def records(self) -> list[MigrationView]:
         """Return the migration records of the destination hosts, skipping records that cannot be parsed."""
@@ -57,7 +57,7 @@ class MigrationRows(NamedTuple):
             # A host cannot forge the `host` column, because it may write only rows with its own name.
             yield record.model_copy(update={"id": migration_id, "to_host": host})
 
-    def _told(self, record: MigrationView) -> MigrationView:
+    def _with_departure(self, record: MigrationView) -> MigrationView:
         source = self.left.get((record.from_host, record.handover or record.id))
         return record if source is None else record.told(source)
 

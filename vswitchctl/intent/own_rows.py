@@ -34,8 +34,11 @@ def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[
     which may be outdated.
     """
     by_topology = defaultdict[str, list[Move]](list)
-    stored = map(_decode_move, tables[MOVE].rows.values())
-    for move in stored if own is None else (*own.moves, *(row for row in stored if row.host != own.host)):
+    records = [_decode_move(row) for row in tables[MOVE].rows.values()]
+    if own is not None:
+        of_other_hosts = [move for move in records if move.host != own.host]
+        records = [*own.moves, *of_other_hosts]
+    for move in records:
         by_topology[move.topology].append(move)
     return {topology: tuple(sorted(rows)) for topology, rows in by_topology.items()}
 
@@ -105,6 +108,8 @@ def read_foreign_tunnel_reports(tables: Any, topologies: Mapping[str, Topology])
 
 
 def _judge_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> Iterator[tuple[Any, bool]]:
+    """Yield each report of a failed tunnel, and whether its host manages one end of the tunnel."""
     daemons_of = cache(lambda name: daemons(topologies[name]) if name in topologies else {})
     for row in tables[FAILED_TUNNEL].rows.values():
-        yield row, row.host in map(daemons_of(row.topology).get, (row.a, row.b))
+        managers = daemons_of(row.topology)
+        yield row, row.host in (managers.get(row.a), managers.get(row.b))

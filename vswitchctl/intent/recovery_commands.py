@@ -45,7 +45,9 @@ class ReassignVmCommand(IntentCommand):
             txn.add_op(operation)
 
     def _operations(self) -> list[Operation]:
-        new_host, topology, node = self._arrival[:3]
+        new_host = self._arrival.host
+        topology = self._arrival.topology
+        node = self._arrival.node
         tables = self._replica.tables
         stored = self._replica.documents().get(topology)
         vm = None if stored is None else stored.topology.nodes.get(node)

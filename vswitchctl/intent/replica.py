@@ -171,9 +171,10 @@ class Replica:
             return
         rows = read_joined_nics(tables)
         notes = read_notes(tables)
-        local = nic_identities(
-            row for topology_rows in rows.values() for row in topology_rows if row.host == self._host
-        )
+        local_rows: list[JoinedNic] = []
+        for topology_rows in rows.values():
+            local_rows += [row for row in topology_rows if row.host == self._host]
+        local = nic_identities(local_rows)
         claims = {
             name: Claims(
                 rows[name],
@@ -271,9 +272,8 @@ class Replica:
                 self._entries[uuid] = _refresh_entry(entry, self._idl.tables, uuid, touched)
                 self._intent = None
         for uuid in rows.keys() - self._entries.keys():
-            self._entries[uuid] = (None if rewritten else self._entry_from_own_write(rows[uuid])) or _read(
-                rows[uuid]
-            )
+            written = None if rewritten else self._entry_from_own_write(rows[uuid])
+            self._entries[uuid] = written or _read(rows[uuid])
             self._intent = None
         return self._entries
 
@@ -351,9 +351,8 @@ def _refresh_entry(entry: _Entry, tables: Any, uuid: UUID, touched: ChangedRows)
         while place.above is not None:
             stale.setdefault(place.above, {}).setdefault(place.column, set()).add(place.key)
             place = entry.places[place.above]
-    return replace(
-        entry, part=_RowRefresher(tables, entry.places, touched, stale).part(entry.part), stored=None
-    )
+    refresher = _RowRefresher(tables, entry.places, touched, stale)
+    return replace(entry, part=refresher.part(entry.part), stored=None)
 
 
 @dataclass(slots=True)
@@ -394,11 +393,9 @@ class _RowRefresher:
         moved = any((self.touched.get(cast(UUID, children[key].row)) or set()) & ordering for key in keys)
         for key in keys:
             children[key] = self.part(children[key])
-        return (
-            self._index_children(part, column, in_order(table, list(children.values())))
-            if moved
-            else children
-        )
+        if not moved:
+            return children
+        return self._index_children(part, column, in_order(table, list(children.values())))
 
     def _reload_child_list(
         self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
@@ -439,6 +436,7 @@ class _RowRefresher:
         rows = self.tables[table.name].rows
         if not (former and table.identity):
             return None
+        # Each row that the list still refers to is taken out of `cached`, which leaves the removed rows.
         cached = dict(zip(map(attrgetter("row.int"), former.values()), former, strict=True))
         new_rows = [rows.get(uuid) for uuid in uuids if cached.pop(uuid.int, None) is None]
         if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows) or not keys.issubset(cached.values()):

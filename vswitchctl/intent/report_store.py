@@ -115,9 +115,10 @@ class ReportStore(IntentClient):
         with self._reading():
             tables = self._replica.tables
             handovers = moves(tables, self._replica.handed)
-            return tuple(
-                move for topology_moves in handovers.values() for move in topology_moves
-            ), read_arrivals(tables)
+            departed: list[Move] = []
+            for topology_moves in handovers.values():
+                departed += topology_moves
+            return tuple(departed), read_arrivals(tables)
 
     def report_guests(self, handed: Collection[Move], coming: Collection[Arrival]) -> None:
         """Write to the database which VMs are migrating from or to this host.
@@ -165,10 +166,12 @@ class ReportStore(IntentClient):
         The migration coordinator then deletes the row with its next `report_guests`. Raises Unreachable.
         """
         with self._reading():
-            own = moves(self._replica.tables, self._replica.handed).values()
-            kept = (move for rows in own for move in rows if move.host == self.host)
-            handed = frozenset(move for move in kept if (move.topology, move.node) != (topology, node))
-            has_changed = self._replica.hand_over(LocalHandovers(self.host, handed))
+            kept = set[Move]()
+            for topology_moves in moves(self._replica.tables, self._replica.handed).values():
+                for move in topology_moves:
+                    if move.host == self.host and (move.topology, move.node) != (topology, node):
+                        kept.add(move)
+            has_changed = self._replica.hand_over(LocalHandovers(self.host, frozenset(kept)))
         if has_changed:
             self._connection.call(self._connection.on_change)
 
@@ -257,7 +260,7 @@ class ReportStore(IntentClient):
         """Replace this host's rows in a table, unless the rows are already up to date."""
         command = OwnRowsCommand(self._replica, self.host, table, rows)
         with self._reading():
-            is_up_to_date = command.said
+            is_up_to_date = command.done
         if not is_up_to_date:
             self._connection.execute(command)
 
@@ -298,9 +301,12 @@ class ReportStore(IntentClient):
             self._connection.updated.wait_for(have_changed, timeout)
 
     def _reports(self, topology: str) -> Mapping[str, Report]:
-        rows = (row for row in self._replica.tables[APPLIED].rows.values() if row.topology == topology)
-        values = (read_columns(row, ("host", "generation", "status", "reason")).values() for row in rows)
-        return {host: Report(*report) for host, *report in values}
+        reports = {}
+        for row in self._replica.tables[APPLIED].rows.values():
+            if row.topology == topology:
+                columns = read_columns(row, ("host", "generation", "status", "reason"))
+                reports[columns["host"]] = Report(columns["generation"], columns["status"], columns["reason"])
+        return reports
 
     def register(self) -> None:
         """Register this host and its address, unless the registration is already up to date.

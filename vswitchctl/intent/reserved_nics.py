@@ -12,6 +12,7 @@ from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, Note, decode_note, group_notes, reservation_note
 from vswitchctl.intent.own_rows import decode_joined_nic, group_joined_nics
 from vswitchctl.intent.tables import MEMBER, TOPOLOGY
+from vswitchctl.model.identifiers import strip_prefix_length
 
 NicKey = tuple[str, str, str]
 """A topology, a network, and a MAC address or an IP address."""
@@ -34,7 +35,7 @@ class AddressedNic(NamedTuple):
 
     @property
     def address_keys(self) -> set[NicKey]:
-        return {(self.topology, self.network, address.partition("/")[0]) for address in self.addresses}
+        return {(self.topology, self.network, strip_prefix_length(address)) for address in self.addresses}
 
     @property
     def note(self) -> Note:
@@ -55,19 +56,22 @@ class Nics:
         members = group_joined_nics(filter(None, map(decode_joined_nic, table)))
         notes = group_notes(filter(None, map(decode_note, table)))
         hosts = {row["name"]: elements(row["on"]) for row in rows[TOPOLOGY.name].values()}
-        self.joined = without_conflicts(
-            AddressedNic(
-                name, nic.network, nic.mac, tuple(nic.ip.split()), nic.domain_name, nic.domain, nic.host
-            )
-            for name in sorted(members.keys() & hosts.keys())
-            for nic in Claims(members[name], notes.get(name, NO_NOTES), hosts[name], TakeoverClock()).rows
-            if nic.ip
-        )
-        self.reserved = [
-            AddressedNic(name, network, mac, tuple(reservation.addresses))
-            for name in sorted(notes.keys() & hosts.keys())
-            for (network, mac), reservation in sorted(notes[name].reservations.items())
-        ]
+        joined = []
+        for name in sorted(members.keys() & hosts.keys()):
+            claims = Claims(members[name], notes.get(name, NO_NOTES), hosts[name], TakeoverClock())
+            for nic in claims.rows:
+                if nic.ip:
+                    addresses = tuple(nic.ip.split())
+                    joined.append(
+                        AddressedNic(
+                            name, nic.network, nic.mac, addresses, nic.domain_name, nic.domain, nic.host
+                        )
+                    )
+        self.joined = without_conflicts(joined)
+        self.reserved: list[AddressedNic] = []
+        for name in sorted(notes.keys() & hosts.keys()):
+            for (network, mac), reservation in sorted(notes[name].reservations.items()):
+                self.reserved.append(AddressedNic(name, network, mac, tuple(reservation.addresses)))
 
 
 def without_conflicts(nics: Iterable[AddressedNic]) -> list[AddressedNic]:
@@ -75,7 +79,8 @@ def without_conflicts(nics: Iterable[AddressedNic]) -> list[AddressedNic]:
     seen = set[NicKey]()
     kept = list[AddressedNic]()
     for nic in nics:
-        if seen.isdisjoint(keys := {nic.key, *nic.address_keys}):
+        keys = {nic.key, *nic.address_keys}
+        if seen.isdisjoint(keys):
             seen |= keys
             kept.append(nic)
     return kept
@@ -102,14 +107,18 @@ def plan_addresses(backup: Nics, current: Nics, topologies: Collection[str]) -> 
     wanted = {nic.key: nic for nic in without_conflicts((*backup.joined, *unused))}
     lost = list[tuple[AddressedNic, AddressedNic]]()
     staying = [nic for nic in existing.values() if nic.key not in wanted]
-    owners = {address: nic for nic in wanted.values() for address in nic.address_keys}
+    owners: dict[NicKey, AddressedNic] = {}
+    for nic in wanted.values():
+        owners |= dict.fromkeys(nic.address_keys, nic)
     # An existing NIC that cannot get its former address keeps its present one, which may block the next NIC.
     for holder in staying:
-        for loser in (owners[address] for address in sorted(holder.address_keys & owners.keys())):
+        for address in sorted(holder.address_keys & owners.keys()):
+            loser = owners[address]
             if loser.key != holder.key and loser.key in wanted:
                 del wanted[loser.key]
                 lost.append((loser, holder))
-                staying += [existing[loser.key]] if loser.key in existing else []
+                if loser.key in existing:
+                    staying.append(existing[loser.key])
     renumbered = [
         (existing[key], nic)
         for key, nic in wanted.items()
@@ -119,5 +128,7 @@ def plan_addresses(backup: Nics, current: Nics, topologies: Collection[str]) -> 
     rejoining = {(nic.topology, nic.uuid) for nic, _ in renumbered}
     settled = [nic for nic in existing.values() if (nic.topology, nic.uuid) not in rejoining]
     earlier = (nic for nic in current.reserved if nic.topology in topologies)
-    candidates = *settled, *wanted.values(), *existing.values(), *earlier
-    return AddressPlan(sorted(without_conflicts(candidates)[len(settled) :]), renumbered, lost)
+    # The settled NICs come first only to block their addresses. They need no reservation.
+    candidates = [*settled, *wanted.values(), *existing.values(), *earlier]
+    reserved = without_conflicts(candidates)[len(settled) :]
+    return AddressPlan(sorted(reserved), renumbered, lost)

@@ -174,13 +174,14 @@ class _Plan:
 
         A joined VM needs no migration, because it may come back on any host.
         """
-        declared = {
-            (row["name"], self._backup[table][uuid]["name"])
-            for row in self._backup[TOPOLOGY].values()
-            if row["name"] not in _names(self._current, TOPOLOGY)
-            for column, table in (("vms", "VM"), ("namespaces", "Namespace"))
-            for _, uuid in elements(row[column])
-        }
+        existing = _names(self._current, TOPOLOGY)
+        declared = set[tuple[str, str]]()
+        for row in self._backup[TOPOLOGY].values():
+            if row["name"] in existing:
+                continue
+            for column, table in (("vms", "VM"), ("namespaces", "Namespace")):
+                for _, uuid in elements(row[column]):
+                    declared.add((row["name"], self._backup[table][uuid]["name"]))
         moves = sorted(self._backup[MOVE].values(), key=lambda move: int(move["number"]))
         last = {(move["topology"], move["node"]): move for move in moves}
         yield from (last[node] | {"host": CLUSTER} for node in sorted(declared & last.keys()))
@@ -218,10 +219,12 @@ class _Plan:
             )
         absent = {nic.key for nic in self._addresses.reserved}
         vms = {(nic.topology, nic.network, nic.vm, nic.uuid): nic.key for nic in self._nics.joined}
-        counts = Counter(vm[:3] for vm in vms)
-        for topology, network, name in sorted(
-            {vm[:3] for vm in vms if counts[vm[:3]] > 1 and vms[vm] in absent}
-        ):
+        counts = Counter((topology, network, name) for topology, network, name, _ in vms)
+        ambiguous = set[tuple[str, str, str]]()
+        for (topology, network, name, _), key in vms.items():
+            if counts[topology, network, name] > 1 and key in absent:
+                ambiguous.add((topology, network, name))
+        for topology, network, name in sorted(ambiguous):
             yield (
                 f"several VMs in network {topology}/{network} had the name '{name}'. In ACLs and NAT rules, "
                 "the name will mean the VM that comes back first"

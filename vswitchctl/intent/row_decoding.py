@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.assertion_sources import unpack_assertion_sources
 from vswitchctl.intent.extra_keys import merge_extra_keys
-from vswitchctl.intent.line_shifts import LineShifts, valid_shifts_text
+from vswitchctl.intent.line_shifts import LineShifts, ShiftedSources, valid_shifts_text
 from vswitchctl.intent.port_group_dhcp import unpack_group_settings
 from vswitchctl.intent.rows import (
     ACLS,
@@ -26,7 +26,6 @@ from vswitchctl.intent.rows import (
     meters_of,
     zones_of,
 )
-from vswitchctl.intent.shifted_sources import ShiftedSources
 from vswitchctl.intent.tables import (
     EXPECT,
     EXTRA_KEYS,
@@ -172,7 +171,9 @@ def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
 
 def _decode_children(columns: Sequence[ChildColumn], *parts: Mapping[Key, Part]) -> Any:
     """Decode an attribute that is stored in separate database rows, such as a node's interfaces."""
-    children = [child for held in parts for child in held.values()]
+    children: list[Part] = []
+    for rows in parts:
+        children += rows.values()
     if columns[0].form == "single":
         return _decode(children[0]) if children else None
     children.sort(key=lambda child: child.columns["position"])
@@ -183,14 +184,15 @@ def _decode_children(columns: Sequence[ChildColumn], *parts: Mapping[Key, Part])
 
 def _describe_error(part: Part, found: Any) -> str:
     label = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
+    key = ".".join(map(str, found["loc"]))
     if found["type"] == "extra_forbidden":
         return (
-            f"the database contains the key '{'.'.join(map(str, found['loc']))}' for {label}, but this "
+            f"the database contains the key '{key}' for {label}, but this "
             "release of vswitchctl does not know the key; upgrade vswitchctl on this host, or remove the key "
             "on a host that runs a newer release"
         )
     return (
-        f"the database contains an invalid value for {label}. The key {'.'.join(map(str, found['loc']))} has "
+        f"the database contains an invalid value for {label}. The key {key} has "
         f"this error: {found['msg']}; apply the topology file again, or destroy the topology"
     )
 
@@ -251,9 +253,10 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
 
 
 def _child_sources(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
-    return dict(
-        pair for number, part in enumerate(parts.values(), 1) for pair in _sources(part, parent, number)
-    )
+    sources: dict[str, str] = {}
+    for number, part in enumerate(parts.values(), 1):
+        sources.update(_sources(part, parent, number))
+    return sources
 
 
 def _rule_numbers_by_acl(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:

@@ -110,8 +110,10 @@ def _update_rows(
             if key not in stored_children
         ]
         removed = [["uuid", str(part.row)] for key, part in stored_children.items() if key not in parts]
-        mutations += [[column, "insert", ["set", added]]] if added else []
-        mutations += [[column, "delete", ["set", removed]]] if removed else []
+        if added:
+            mutations.append([column, "insert", ["set", added]])
+        if removed:
+            mutations.append([column, "delete", ["set", removed]])
     if mutations:
         made.append({**_row_operation(stored, "mutate"), "mutations": mutations})
 

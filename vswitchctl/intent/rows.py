@@ -48,16 +48,20 @@ T = TypeVar("T")
 Key = tuple[str, int]
 """Identifies a database row in a list as (name, index). The index distinguishes equal names."""
 
-NETWORKS = next(held.column for held in TOPOLOGY.holds if held.table is NETWORK)
-TENANTS = next(held.column for held in TOPOLOGY.holds if held.table is TENANT)
-UPLINKS = next(held.column for held in TOPOLOGY.holds if held.table is UPLINK)
-ENDPOINT_NODES = tuple(
-    held.column for held in TOPOLOGY.holds if held.table in (NAMESPACE, TUN, HOST_PORT, VM)
-)
-ACLS = next(held.column for held in TOPOLOGY.holds if held.table is ACL)
-ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
-RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
-INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
+
+def _column_for(parent: Table, child: Table) -> str:
+    """Return the column in which the rows of `parent` refer to their rows of `child`."""
+    return next(held.column for held in parent.holds if held.table is child)
+
+
+NETWORKS = _column_for(TOPOLOGY, NETWORK)
+TENANTS = _column_for(TOPOLOGY, TENANT)
+UPLINKS = _column_for(TOPOLOGY, UPLINK)
+ENDPOINT_NODES = tuple(_column_for(TOPOLOGY, table) for table in (NAMESPACE, TUN, HOST_PORT, VM))
+ACLS = _column_for(TOPOLOGY, ACL)
+ROUTERS = _column_for(TOPOLOGY, ROUTER)
+RULES = _column_for(ACL, ACL_RULE)
+INTERFACES = _column_for(NAMESPACE, INTERFACE)
 NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
 """Maps each kind of node, such as 'bridge', to the column of the Topology table that lists such nodes."""
 
@@ -171,7 +175,8 @@ def index_by_key(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
     result: dict[Key, Part] = {}
     for part in parts:
         identity = part.columns[table.identity] if table.identity else ""
-        number = seen[identity] = seen.get(identity, -1) + 1
+        number = seen.get(identity, 0)
+        seen[identity] = number + 1
         result[identity, number] = part
     return result
 
@@ -227,11 +232,13 @@ def claim_rows(after: Stored, stored: Mapping[Key, Part]) -> dict[Key, Part]:
     name = after.topology.name
     rows = dict[Key, Part]()
     seen = dict[str, int]()
-    for host, resource, entity in sorted(
+    placed_claims = [
         (host or after.home, resource, entity)
         for host, resource, entity in claims(after.topology, after.zones, after.vnis)
-    ):
-        number = seen[resource] = seen.get(resource, -1) + 1
+    ]
+    for host, resource, entity in sorted(placed_claims):
+        number = seen.get(resource, 0)
+        seen[resource] = number + 1
         columns = {"host": host, "device": resource, "topology": name, "entity": entity}
         row = stored.get((resource, number))
         if row is None or row.columns != columns:
@@ -304,16 +311,21 @@ def _zones(nodes: Mapping[Key, Part]) -> dict[str, int]:
 
 
 def _router_zones(routers: Mapping[Key, Part]) -> dict[str, int]:
-    return {f"{ROUTERS}/{name}": zone for (name, _), row in routers.items() if (zone := row.columns["zone"])}
+    zones = {}
+    for (name, _), row in routers.items():
+        if row.columns["zone"]:
+            zones[f"{ROUTERS}/{name}"] = row.columns["zone"]
+    return zones
 
 
 def _interface_numbers(nodes: Mapping[Key, Part], column: str, offset: int) -> dict[str, int]:
-    return {
-        f"{node}:{interface}": number - offset
-        for (node, _), node_row in nodes.items()
-        for (interface, _), row in node_row.parts[INTERFACES].items()
-        if (number := row.columns[column])
-    }
+    numbers = {}
+    for (node, _), node_row in nodes.items():
+        for (interface, _), row in node_row.parts[INTERFACES].items():
+            number = row.columns[column]
+            if number:
+                numbers[f"{node}:{interface}"] = number - offset
+    return numbers
 
 
 def _merge_numbers(steady: Steady[dict[str, int]], *numbers: dict[str, int]) -> dict[str, int]:
@@ -347,7 +359,11 @@ def _meters(nodes: Mapping[Key, Part]) -> dict[str, int]:
 
 
 def _uplink_meters(uplinks: Mapping[Key, Part]) -> dict[str, int]:
-    return {name: meter - 1 for (name, _), row in uplinks.items() if (meter := row.columns["meter"])}
+    meters = {}
+    for (name, _), row in uplinks.items():
+        if row.columns["meter"]:
+            meters[name] = row.columns["meter"] - 1
+    return meters
 
 
 class _Item(NamedTuple):
@@ -407,7 +423,9 @@ def _items(held: ChildColumn, value: Any) -> list[_Item]:
         pairs = ((named_by(item) if named_by is not None else "", item) for item in value)
     entries: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
     for attribute, implied in held.table.constant.items():
-        entries = [entry for entry in entries if getattr(entry[1][1], attribute) == implied]
+        entries = [
+            (rank, (name, item)) for rank, (name, item) in entries if getattr(item, attribute) == implied
+        ]
     return [_Item(name, rank, item) for rank, (name, item) in entries]
 
 
@@ -429,14 +447,13 @@ def reuse_positions(part: Part, stored: Part | None) -> None:
     if stored is None:
         return
     for columns in held_attributes(part.table).values():
-        new_rows = {
-            (held.column, key): child for held in columns for key, child in part.parts[held.column].items()
-        }
-        stored_rows = {
-            (held.column, key): child
-            for held in columns
-            for key, child in stored.parts.get(held.column, {}).items()
-        }
+        new_rows = {}
+        stored_rows = {}
+        for held in columns:
+            for key, child in part.parts[held.column].items():
+                new_rows[held.column, key] = child
+            for key, child in stored.parts.get(held.column, {}).items():
+                stored_rows[held.column, key] = child
         for row_key, child in new_rows.items():
             reuse_positions(child, stored_rows.get(row_key))
         if columns[0].form == "single":
@@ -453,9 +470,8 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
     """Assign sort positions to a list of database rows, keeping the stored positions if possible."""
     stored_positions = {key: child.columns["position"] for key, child in stored.items()}
     placed = {}
-    for (key, child), position in zip(
-        children.items(), allocate_positions(list(children), stored_positions), strict=True
-    ):
+    positions = allocate_positions(list(children), stored_positions)
+    for (key, child), position in zip(children.items(), positions, strict=True):
         stored_child = stored.get(key)
         if child is not stored_child:
             reuse_positions(child, stored_child)
@@ -477,7 +493,9 @@ def allocate_positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> 
     highest = max((position for position in fixed if position is not None), default=0)
     placed: list[int] = []
     missing = 0
-    for position in (*fixed, highest + POSITION_STRIDE * (len(order) + 1)):
+    # The extra position at the end closes the last gap, and is not part of the result.
+    end = highest + POSITION_STRIDE * (len(order) + 1)
+    for position in (*fixed, end):
         if position is None:
             missing += 1
             continue

@@ -27,21 +27,21 @@ def allocate_rule_numbers(acls: Acls, former: Acls, places: Places) -> dict[str,
     `former` holds the ACLs before the change, and `places` holds their sequence numbers. Editing a rule does
     not change its number.
     """
-    return {
-        name: _renumber_rules(rules, former[name], rule_sequence_numbers(former, places, name))
-        if name in former
-        else _fill_numbers([None] * len(rules))
-        for name, rules in acls.items()
-    }
+    numbers = {}
+    for name, rules in acls.items():
+        if name in former:
+            numbers[name] = _renumber_rules(rules, former[name], rule_sequence_numbers(former, places, name))
+        else:
+            numbers[name] = _fill_numbers([None] * len(rules))
+    return numbers
 
 
 def _renumber_rules(rules: Sequence[Rule], former: Sequence[Rule], places: Sequence[int]) -> tuple[int, ...]:
     if rules == former:
         return tuple(places)
     numbers: list[int | None] = [None] * len(rules)
-    for tag, old_start, old_end, new_start, new_end in SequenceMatcher(
-        None, former, rules, autojunk=False
-    ).get_opcodes():
+    matcher = SequenceMatcher(None, former, rules, autojunk=False)
+    for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes():
         if tag in ("equal", "replace"):
             for index, place in zip(range(new_start, new_end), places[old_start:old_end], strict=False):
                 numbers[index] = place
@@ -55,7 +55,9 @@ def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
     """
     retained = [(index, places[index] or 0) for index in reversed([*_retained_indexes(places)])]
     filled: list[int] = []
-    for (before, low), (after, high) in pairwise([(-1, 0), *retained, (len(places), MAX_RULES + 1)]):
+    # Each anchor is (index, number). The first and the last one stand for the ends of the list.
+    anchors = [(-1, 0), *retained, (len(places), MAX_RULES + 1)]
+    for (before, low), (after, high) in pairwise(anchors):
         between = after - before
         step = min((high - low) // between, RULE_NUMBER_GAP)
         filled += [low + step * number for number in range(1, between)]

@@ -34,7 +34,8 @@ class _Resources(NamedTuple):
         return cls(here(claims(topology, stored.zones, stored.vnis)), here(underlay_claims(topology)))
 
     def conflicts(self, other: _Resources) -> set[str]:
-        return self.exclusive & (other.exclusive | other.underlay) | self.underlay & other.exclusive
+        used_by_other = other.exclusive | other.underlay
+        return (self.exclusive & used_by_other) | (self.underlay & other.exclusive)
 
 
 def drop_conflicting_topologies(replica: Replica, host: str) -> None:
@@ -45,12 +46,19 @@ def drop_conflicting_topologies(replica: Replica, host: str) -> None:
     held = {row.topology for row in replica.tables[CONFIRMATION].rows.values()}
     rows = replica.tables[TOPOLOGY.name].rows
     uuids = {row.name: uuid for uuid, row in rows.items()}
-    resources = {
-        name: _Resources.of(stored, host) for name in uuids if held and (stored := replica.stored(name))
-    }
+    if not held:
+        return
+    resources = {}
+    for name in uuids:
+        stored = replica.stored(name)
+        if stored:
+            resources[name] = _Resources.of(stored, host)
     for name in sorted(held & resources.keys()):
         own = resources[name]
-        taken = {item for other in resources.values() if other is not own for item in own.conflicts(other)}
+        taken = set[str]()
+        for other in resources.values():
+            if other is not own:
+                taken |= own.conflicts(other)
         if taken:
             LOG.warning(
                 "topology '%s' is not restored, because its unconfirmed change has released these resources "

@@ -84,18 +84,16 @@ class UnsavedRows:
         changed = self._changed if self._held <= held else None
         self._changed = {}
         self._held = held
+        rows = []
         if changed is None:
-            rows = [
-                ChangedRow(table, uuid, snapshot_row(row))
-                for table in tables.keys() - OMITTED_TABLES
-                for uuid, row in tables[table].rows.items()
-            ]
+            for table in tables.keys() - OMITTED_TABLES:
+                for uuid, row in tables[table].rows.items():
+                    rows.append(ChangedRow(table, uuid, snapshot_row(row)))
         else:
-            rows = [
-                ChangedRow(table, uuid, None if row is None else snapshot_row(row), columns)
-                for (table, uuid), columns in changed.items()
-                for row in [tables[table].rows.get(uuid)]
-            ]
+            for (table, uuid), columns in changed.items():
+                row = tables[table].rows.get(uuid)
+                snapshot = None if row is None else snapshot_row(row)
+                rows.append(ChangedRow(table, uuid, snapshot, columns))
         return RowChanges(rows, replaces_all=changed is None, held=held)
 
 
@@ -187,7 +185,10 @@ class RowFile:
 
 def _topology_uuids(database: sqlite3.Connection, names: Set[str]) -> list[str]:
     query = "SELECT uuid FROM saved WHERE tbl = ? AND json_extract(columns, '$.name') = ?"
-    return [uuid for name in names for (uuid,) in database.execute(query, (TOPOLOGY.name, name))]
+    uuids = []
+    for name in names:
+        uuids += [uuid for (uuid,) in database.execute(query, (TOPOLOGY.name, name))]
+    return uuids
 
 
 def _rows_of_topologies(database: sqlite3.Connection, names: Set[str]) -> set[tuple[str, str]]:
@@ -204,7 +205,11 @@ def _rows_of_topologies(database: sqlite3.Connection, names: Set[str]) -> set[tu
         for child in table.holds:
             # A set with one element may be written as that element (RFC 7047 section 5.1).
             kind, value = columns.get(child.column, ("set", ()))
-            for _, child_uuid in value if kind == "set" else [(kind, value)]:
+            references = value if kind == "set" else [(kind, value)]
+            for _, child_uuid in references:
                 yield from walk(child.table, child_uuid)
 
-    return {key for uuid in _topology_uuids(database, names) for key in walk(TOPOLOGY, uuid)}
+    keys = set[tuple[str, str]]()
+    for uuid in _topology_uuids(database, names):
+        keys.update(walk(TOPOLOGY, uuid))
+    return keys

@@ -62,7 +62,10 @@ class SealCommand(IntentCommand):
     def run_idl(self, txn: Any) -> None:
         operations = list(self._operations())
         part = self._replica.part(self._name)
-        for operation in [revision_guard(part), *operations] if operations and part is not None else ():
+        if not operations or part is None:
+            return
+        txn.add_op(revision_guard(part))
+        for operation in operations:
             txn.add_op(operation)
 
     def _operations(self) -> Iterator[Operation]:
@@ -78,7 +81,8 @@ class SealCommand(IntentCommand):
             nics[row.domain].append(row)
         homes = placement(stored.topology)
         bases = find_declared_switches(stored.topology)
-        for name in sorted(moves.keys() | _joined_vms(stored, {domain for _, domain in notes.successors})):
+        handed_over = _joined_vms(stored, {domain for _, domain in notes.successors})
+        for name in sorted(moves.keys() | handed_over):
             node = stored.topology.nodes.get(name)
             home = homes.get(name, "")
             last = find_last_move(moves[name], home, bases.get(name, ""))
@@ -92,7 +96,9 @@ class SealCommand(IntentCommand):
                 chain = notes.chain(node.domain)
                 hosts = {row.host for row in nics[node.domain]}
                 # A takeover by an older release is not sealed, because the host that failed may undo it.
-                if chain[-1:] == [home] and host in hosts and (is_open or host != home or len(chain) > 1):
+                is_held_by_home = chain[-1:] == [home]
+                needs_seal = is_open or host != home or len(chain) > 1
+                if is_held_by_home and host in hosts and needs_seal:
                     yield from assign_joined_vm(host, name, nics[node.domain], moves[name])
             elif last is not None and is_open:
                 yield from assign_node(last._replace(host=CLUSTER), moves[name])

@@ -36,19 +36,17 @@ def to_shared_part(after: Stored, old: Part) -> Part:
     """
     topology = after.topology
     outdated = _outdated_entities(after, old)
-    old_nodes = {key: row for column in _NODE_LISTS for key, row in old.parts[column].items()}
-    changed = {
-        name: node
-        for name, node in topology.nodes.items()
-        if (row := old_nodes.get((name, 0))) is None
-        or Section.NODES.id(name) in outdated
-        or not is_equal_in_order(node, row.decoded)
-    }
+    old_nodes = _node_rows(old)
+    changed = {}
+    for name, node in topology.nodes.items():
+        row = old_nodes.get((name, 0))
+        if row is None or Section.NODES.id(name) in outdated or not is_equal_in_order(node, row.decoded):
+            changed[name] = node
     reduced = topology.model_copy(update={"nodes": changed, "links": ()})
     root = encode_topology(replace(after, topology=reduced))
-    reuse_positions(root, replace(old, parts=old.parts | {column: {} for column in (*_NODE_LISTS, "links")}))
-
-    new_nodes = {key: row for column in _NODE_LISTS for key, row in root.parts[column].items()}
+    without_nodes_and_links = old.parts | {column: {} for column in (*_NODE_LISTS, "links")}
+    reuse_positions(root, replace(old, parts=without_nodes_and_links))
+    new_nodes = _node_rows(root)
     for key, row in new_nodes.items():
         if key in old_nodes and old_nodes[key].table is not row.table:
             del old_nodes[key]
@@ -59,6 +57,14 @@ def to_shared_part(after: Stored, old: Part) -> Part:
     root.parts["links"] = _link_rows(after, old.parts["links"], outdated)
     root.parts[CLAIMS] = claim_rows(after, old.parts[CLAIMS])
     return root
+
+
+def _node_rows(root: Part) -> dict[Key, Part]:
+    """Return the rows of the nodes of all kinds."""
+    rows = dict[Key, Part]()
+    for column in _NODE_LISTS:
+        rows.update(root.parts[column])
+    return rows
 
 
 def _outdated_entities(after: Stored, old: Part) -> set[str]:
@@ -75,7 +81,8 @@ def _link_rows(after: Stored, old: Mapping[Key, Part], outdated: Collection[str]
     parallel = dict[str, int]()
     for link in after.topology.links:
         name = link_name(link)
-        number = parallel[name] = parallel.get(name, -1) + 1
+        number = parallel.get(name, 0)
+        parallel[name] = number + 1
         row = old.get((name, number))
         if row is None or Section.LINKS.id(name) in outdated or not is_equal_in_order(link, row.decoded):
             row = entity_part(LINK, name, link, after.sources)

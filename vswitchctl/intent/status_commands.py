@@ -159,7 +159,7 @@ class OwnRowsCommand(IntentCommand):
             set_columns(txn.insert(txn.idl.tables[self._table]), columns)
 
     @property
-    def said(self) -> bool:
+    def done(self) -> bool:
         """Return whether the host's rows are up to date. The caller must hold the connection's lock."""
         rows = list(self._own())
         return len(rows) == len(self._rows) and all(

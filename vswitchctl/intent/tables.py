@@ -448,9 +448,9 @@ CLAIMS = "claims"
 The list is computed and is not part of the `Topology` model, so the table definition below omits it.
 """
 
+# These columns hold corrections for the line numbers stored in other rows. See `line_shifts.py`.
 LINE_SHIFTS = "line_shifts"
 LINE_SHIFTS_REVISION = "line_shifts_revision"
-"""These columns hold corrections for the line numbers stored in other rows. See `line_shifts.py`."""
 
 TOPOLOGY = Table(
     "Topology",
@@ -488,15 +488,18 @@ Topology table is filtered by host instead. The Claim table is read only by clie
 
 HOST = "Host"
 APPLIED = "Applied"
+
+# Hosts report failed tunnels and migrating VMs in these tables. See `own_rows.py`.
 FAILED_TUNNEL = "Failed_Tunnel"
 MOVE = "Move"
 ARRIVAL = "Arrival"
-"""Hosts report failed tunnels and migrating VMs in these tables. See `own_rows.py`."""
+
 MEMBER = "Member"
-"""The table of the VM NICs that users attached to a network in libvirt. See `member_rows.py`."""
+"""The table of the VM NICs that users attached to a network in libvirt. See `joined_nic_rows.py`."""
 MIGRATION = "Migration"
+"""Each host records its incoming migrations in this table."""
 DEPARTURE = "Departure"
-"""Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
+"""Each host records its outgoing migrations in this table."""
 TUNNEL_KEY = "Tunnel_Key"
 """Each host publishes its public WireGuard key in this table."""
 HOST_ADDRESS = "Host_Address"
@@ -516,8 +519,9 @@ TOKENS = "Token"
 ROLES = "RBAC_Role"
 PERMISSIONS = "RBAC_Permission"
 STATUS_TABLES = frozenset((HOST, APPLIED, TOKENS, ROLES, PERMISSIONS))
+"""The tables that store status or access rights rather than topology settings."""
 STATUS_COLUMNS = frozenset(("applied",))
-"""The tables and columns that store status or access rights rather than topology settings.
+"""The columns of other tables that store status.
 
 `applied` is a legacy column of the Topology table. It held the status of the hosts before schema 1.10.
 """
@@ -531,7 +535,17 @@ WRITE_LOG = "Write_Log"
 FREED_NUMBERS = "Freed_Numbers"
 """The table of the numbers that a lagging host may still use. See `freed_numbers.py`."""
 NON_INTENT_TABLES = STATUS_TABLES | {
-    *(HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL),
-    *(TUNNEL_KEY, HOST_ADDRESS, MIGRATION_GRANT, CLUSTER_RECORD, WRITE_LOG, FREED_NUMBERS),
+    HISTORY,
+    GENERATION,
+    CONFIRMATION,
+    MIGRATION,
+    DEPARTURE,
+    ARRIVAL,
+    TUNNEL_KEY,
+    HOST_ADDRESS,
+    MIGRATION_GRANT,
+    CLUSTER_RECORD,
+    WRITE_LOG,
+    FREED_NUMBERS,
 }
 """The tables that can change without affecting the configuration of any topology."""

@@ -238,4 +238,6 @@ def _generations(stored: Stored | None, past: StoredHistory | None) -> tuple[Gen
     """Return the generations in a topology's history, or () if the topology is unknown."""
     if past is not None and past.fits(stored.generation if stored is not None else 0):
         return past.views()
-    return () if stored is None else (Generation(stored.generation, None, "apply", UNKNOWN_SUMMARY, ""),)
+    if stored is None:
+        return ()
+    return (Generation(stored.generation, None, "apply", UNKNOWN_SUMMARY, ""),)

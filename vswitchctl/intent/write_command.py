@@ -136,7 +136,8 @@ class WriteCommand(UserWrite):
         transaction = self._confirmation_operations(waiting, old_generation, generation)
         rows_differ = rows != old_rows
         if rows_differ:
-            rows.columns["revision"] = revision = revision + 1
+            revision += 1
+            rows.columns["revision"] = revision
             rows.columns |= shift_columns(shifts, revision)
             if changed_addresses(after.topology, before.topology if before else None):
                 # Otherwise, the write could assign an address that a new VM has just received.
@@ -301,9 +302,8 @@ def _amend_history(
     if not change.order and "nodes" not in change.entities:
         return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)
-    sources = {
-        path: line for path, line in {**flat_sources(before.sources), **change.sources}.items() if line
-    }
+    all_sources = {**flat_sources(before.sources), **change.sources}
+    sources = {path: line for path, line in all_sources.items() if line}
     return replace_patch_operations(past, create_patch(form_of(after.topology, sources), old))
 
 

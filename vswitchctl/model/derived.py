@@ -104,7 +104,9 @@ class DerivedCache:
         return results.get(function) or results.setdefault(function, _Results())
 
     def _owner(self) -> DerivedCache:
-        return (self._lender and self._lender()) or self
+        """Return the cache that has lent this one, if it still exists, or else this cache."""
+        lender = None if self._lender is None else self._lender()
+        return lender or self
 
 
 def derived(
@@ -163,10 +165,9 @@ def derived_index(section: str) -> Callable[[Callable[[Any, Appended[T]], T]], C
                 name, known = version.inputs
                 if name == topology.name and len(known) > count and _begins_with(entries, known):
                     count = len(known)
-                    earlier = version.results[()][1]
-            remaining = itertools.islice(
-                entries.items() if isinstance(entries, dict) else entries, count, None
-            )
+                    _, earlier = version.results[()]
+            all_entries = entries.items() if isinstance(entries, dict) else entries
+            remaining = itertools.islice(all_entries, count, None)
             return extend(topology, Appended(earlier, remaining))
 
         return wraps(extend)(_cached(build, (section,), versions=SHARED_VERSIONS))
@@ -204,9 +205,11 @@ def _cached(
             version = results.versions.setdefault(version_key, _Version(inputs, next(_clock)))
             version.results[argument_key] = arguments, result
             if len(version.results) > variants:
-                del version.results[next(iter(version.results))]
+                oldest_variant = next(iter(version.results))
+                del version.results[oldest_variant]
             if len(results.versions) > versions:
-                del results.versions[min(results.versions, key=lambda key: results.versions[key].last_use)]
+                least_recent = min(results.versions, key=lambda key: results.versions[key].last_use)
+                del results.versions[least_recent]
         return result
 
     return call

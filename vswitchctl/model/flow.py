@@ -98,10 +98,9 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         """Return all flows in one merged table. Raise InternalError if two flows have the same key."""
         table: FlowTable = {}
         count = 0
-        for parts in self.apps.values():
-            for part in parts.values():
-                table.update(part)
-                count += len(part)
+        for part in self._chunks():
+            table.update(part)
+            count += len(part)
         if count != len(table):
             raise InternalError(
                 "the generated flow table contains several flows with the same match (number of "
@@ -109,9 +108,12 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
             )
         return table
 
+    def _chunks(self) -> Iterator[FlowTable]:
+        return chain.from_iterable(parts.values() for parts in self.apps.values())
+
     def entries(self) -> Iterator[Entry]:
         """Iterate over all flows of the bridge in order, without merging them into one dictionary."""
-        return chain.from_iterable(part.items() for parts in self.apps.values() for part in parts.values())
+        return chain.from_iterable(part.items() for part in self._chunks())
 
     def free_whole(self) -> None:
         """Discard the cached merged flow table, which needs 10 MB for a large bridge.
@@ -127,7 +129,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return iter(self.whole)
 
     def __len__(self) -> int:
-        return sum(len(part) for parts in self.apps.values() for part in parts.values())
+        return sum(len(part) for part in self._chunks())
 
     def __eq__(self, other: object) -> bool:
         return self.whole == (other.whole if isinstance(other, PartedTable) else other)
@@ -139,8 +141,13 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
 
         Flows are stored in chunks with a common cookie prefix, so checking one flow per chunk is enough.
         """
-        parts = (part for parts in self.apps.values() for part in parts.values() if part)
-        return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
+        count = 0
+        for part in self._chunks():
+            if part:
+                first_value = next(iter(part.values()))
+                if first_value[:6] in owners:
+                    count += len(part)
+        return count
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
         """Return (old flows, new flows) for the chunks of this table that differ from an older version."""

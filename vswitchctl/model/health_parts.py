@@ -58,4 +58,7 @@ PARTS: Final[Mapping[PartKind, PartLabels]] = {
 
 def title_of(kind: str) -> str:
     """Return the title of a kind of part. A newer daemon may report a kind that this release lacks."""
-    return next((labels.title for known, labels in PARTS.items() if known == kind), kind)
+    for known_kind, labels in PARTS.items():
+        if known_kind == kind:
+            return labels.title
+    return kind

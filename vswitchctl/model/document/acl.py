@@ -18,12 +18,11 @@ from vswitchctl.model.document.value_types import (
 )
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 
+# These limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
 MAX_RULES = 1000
+"""The maximum number of rules per ACL."""
 MAX_ACLS = 32
-"""The maximum number of rules per ACL, and the maximum number of ACLs per interface.
-
-The limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
-"""
+"""The maximum number of ACLs per interface."""
 
 PROTOCOLS = ("any", "tcp", "udp", "sctp", "icmp", "icmpv6")
 PORT_PROTOCOLS = tuple(PROTOCOLS_WITH_PORTS)
@@ -31,13 +30,12 @@ NUMBERED = {number: name for name, number in PROTOCOLS_WITH_PORTS.items()}
 """The names of the IP protocols that use ports, indexed by IANA protocol number."""
 ICMP_PROTOCOLS = ("icmp", "icmpv6")
 
+# These ICMPv6 types are exempt from ACLs on the local link, because IPv6 cannot work without them.
+# See RFC 4890 section 4.4.1.
 MLD_TYPES = (130, 131, 132, 143)
+"""The types of multicast listener discovery (RFC 2710, RFC 3810)."""
 ND_TYPES = (133, 134, 135, 136)
-"""The ICMPv6 types that are exempt from ACLs on the local link, because IPv6 cannot work without them.
-
-The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to router and neighbour discovery
-(RFC 4861). See RFC 4890 section 4.4.1.
-"""
+"""The types of router and neighbour discovery (RFC 4861)."""
 
 UNFOLLOWED = {1: (9, 10, 17, 18), 58: (139, 140)}
 """The harmless ICMP and ICMPv6 types that conntrack marks as invalid, by IP protocol number.
@@ -113,7 +111,7 @@ def expand_peer(value: Any) -> Any:
 
 
 def _expand_log(value: Any) -> Any:
-    if value in (True, False) and isinstance(value, bool):
+    if isinstance(value, bool):
         return {} if value else None
     return value
 
@@ -187,9 +185,9 @@ class Peer(BaseModel):
             "network": self.network,
             "group": self.group,
             "interface": self.interface,
+            "portgroup": self.portgroup,
+            "dns": ", ".join(self.dns) if self.dns else None,
         }
-        values_by_key["portgroup"] = self.portgroup
-        values_by_key["dns"] = ", ".join(self.dns) if self.dns else None
         return {name: value for name, value in values_by_key.items() if value is not None}
 
 

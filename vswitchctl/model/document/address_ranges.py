@@ -21,8 +21,7 @@ def address_range(value: Any) -> str:
     An invalid range raises a ValueError whose message shows the correct syntax.
     """
     if isinstance(value, Mapping):
-        ends = {str(key).lower(): str(end) for key, end in value.items()}
-        value = next((f"{ends[a]}-{ends[b]}" for a, b in _BOUND_KEYS if ends.keys() == {a, b}), None)
+        value = _join_bounds(value)
     if not isinstance(value, str):
         raise ValueError(f"a range of addresses must be a string; write a range such as {_EXAMPLE}")
     try:
@@ -36,6 +35,15 @@ def address_range(value: Any) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
+def _join_bounds(mapping: Mapping[Any, Any]) -> str | None:
+    """Convert a mapping such as {start: A, end: B} to 'A-B'. Return None if it has other keys."""
+    ends = {str(key).lower(): str(end) for key, end in mapping.items()}
+    for first_key, last_key in _BOUND_KEYS:
+        if ends.keys() == {first_key, last_key}:
+            return f"{ends[first_key]}-{ends[last_key]}"
+    return None
+
+
 def _parse_bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
     if "/" in text:
         subnet = ip_network(text)
@@ -46,7 +54,9 @@ def _parse_bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
             f"the range '{text}' has {len(remaining_parts) + 1} parts instead of a first and a last address"
         )
     lower = ip_address(first)
-    return lower, ip_address(_expand_last_address(remaining_parts[0], lower)) if remaining_parts else lower
+    if not remaining_parts:
+        return lower, lower
+    return lower, ip_address(_expand_last_address(remaining_parts[0], lower))
 
 
 def _expand_last_address(last: str, first: AnyAddress) -> str:

@@ -72,8 +72,11 @@ class Selector(BaseModel):
     @property
     def text(self) -> str:
         """Return words such as 'network web', 'outside' or '10.1.0.0/24'."""
-        word = "outside" if self.outside else "any"
-        return self.cidr or next(map(" ".join, self.named.items()), word)
+        if self.cidr:
+            return self.cidr
+        for kind, name in self.named.items():  # A selector has at most one key.
+            return f"{kind} {name}"
+        return "outside" if self.outside else "any"
 
 
 def _expand_selector(value: Any) -> Any:

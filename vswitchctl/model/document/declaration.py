@@ -95,7 +95,8 @@ class DeclaredKey:
     """
 
     def __init__(self, name: str, field: FieldInfo) -> None:
-        parts = self._parts = (*_flatten_type(field.annotation), *field.metadata)
+        parts = (*_flatten_type(field.annotation), *field.metadata)
+        self._parts = parts
         self.name = name
         self.default = field.get_default(call_default_factory=True)
         self.options = next((part for part in parts if isinstance(part, KeyOptions)), KeyOptions())
@@ -106,14 +107,19 @@ class DeclaredKey:
 
     def describe_range(self) -> str:
         """Describe the allowed values, as in 'an MTU from 68 to 65535'. Return '' if they are unbounded."""
-        lowest, highest = (
-            next((getattr(part, bound) for part in self._parts if hasattr(part, bound)), None)
-            for bound in ("ge", "le")
-        )
+        lowest = self._bound("ge")
+        highest = self._bound("le")
         if lowest is None or highest is None:
             return ""
         quantity = next((part for part in self._parts if isinstance(part, Quantity)), Quantity())
         return f"{quantity.noun} from {lowest} to {highest} {quantity.unit}".rstrip()
+
+    def _bound(self, name: str) -> Any:
+        """Return the value of a pydantic constraint such as 'ge', or None if the key lacks it."""
+        for part in self._parts:
+            if hasattr(part, name):
+                return getattr(part, name)
+        return None
 
 
 def _flatten_type(annotation: Any) -> Iterator[Any]:
@@ -136,5 +142,8 @@ def declared_keys(model: Model) -> Mapping[str, DeclaredKey]:
 @cache
 def nested_models(model: Model) -> tuple[Model, ...]:
     """Return a model and all models that it contains, at any depth."""
-    children = (child for declared in declared_keys(model).values() for child in declared.models)
-    return tuple(dict.fromkeys((model, *(nested for child in children for nested in nested_models(child)))))
+    models = [model]
+    for declared in declared_keys(model).values():
+        for child in declared.models:
+            models += nested_models(child)
+    return tuple(dict.fromkeys(models))

@@ -67,7 +67,9 @@ def _check_address_options(options: dict[str, str]) -> dict[str, str]:
 
 def _expand_boolean(value: Any) -> Any:
     """Convert `dhcp: true` to the default DHCP settings, and `dhcp: false` to None."""
-    return {True: {}, False: None}.get(value, value) if isinstance(value, bool) else value
+    if isinstance(value, bool):
+        return {} if value else None
+    return value
 
 
 Ip = Annotated[str, AfterValidator(address)]

@@ -43,7 +43,10 @@ def _normalize(value: Any) -> str:
             "the lease time must be a time from 2 minutes to 365 days; write a number of seconds, or a "
             "number with a unit, e.g. 10m, 12h or 7d"
         )
-    return next(f"{seconds // _UNITS[unit]}{unit}" for unit in "dhms" if seconds % _UNITS[unit] == 0)
+    for unit in "dhm":
+        if seconds % _UNITS[unit] == 0:
+            return f"{seconds // _UNITS[unit]}{unit}"
+    return f"{seconds}s"
 
 
 LeaseTime = Annotated[str, BeforeValidator(_normalize)]

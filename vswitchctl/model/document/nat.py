@@ -207,13 +207,11 @@ HELPER_MARK_BIT = 7
 `model/state/conntrack.py` defines the lower bits.
 """
 
+# The base rule numbers for floating IPs, port forwards and source NAT in flow cookies.
+# For example, a router's second port forward has the rule number `FORWARD_RULE + 2`.
 FLOATING_RULE = 0x4000
 FORWARD_RULE = 0x6000
 SOURCE_RULE = 0x8000
-"""The base rule numbers for floating IPs, port forwards and source NAT in flow cookies.
-
-For example, a router's second port forward has the rule number `FORWARD_RULE + 2`.
-"""
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
 """This cookie value marks the flow that drops new connections when source NAT runs out of ports."""
@@ -239,4 +237,8 @@ def place_in_list(rule: int) -> int:
 
     Return 0 for source NAT.
     """
-    return int(rule_path(rule).rpartition("/")[2] or 0)
+    if rule >= SOURCE_RULE:
+        return 0
+    if rule >= FORWARD_RULE:
+        return rule - FORWARD_RULE
+    return rule - FLOATING_RULE if rule >= FLOATING_RULE else rule

@@ -38,7 +38,9 @@ MAC_AGEING = 300
 
 def _expand_libvirt_boolean(value: object) -> object:
     """Convert `libvirt: true` to `OWN_NAME` (use the network's name), and `libvirt: false` to None."""
-    return (OWN_NAME if value else None) if isinstance(value, bool) else value
+    if isinstance(value, bool):
+        return OWN_NAME if value else None
+    return value
 
 
 OWN_NAME = "true"

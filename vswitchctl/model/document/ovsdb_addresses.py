@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Literal, NamedTuple, cast
 
 from vswitchctl.errors import UserError
+from vswitchctl.model.identifiers import split_socket_address
 
 MEMBER_PORT = 6643
 """The default TCP port for traffic between the members of a database cluster.
@@ -104,10 +105,14 @@ def check_private_way(remote: str) -> None:
     if not local:
         raise UserError(
             f"a connection to {remote} would send unencrypted data over the network",
-            f"write ssl:{remote.partition(':')[2]}",
+            f"write ssl:{remote.removeprefix('tcp:')}",
         )
 
 
 def hosts_of(remote: str) -> list[str]:
     """Return the IP addresses in a server list such as 'ssl:192.0.2.1:6641,ssl:[2001:db8::2]:6641'."""
-    return [address.partition(":")[2].rpartition(":")[0].strip("[]") for address in remote.split(",")]
+    hosts = []
+    for server in remote.split(","):
+        _protocol, _, address = server.partition(":")
+        hosts.append(split_socket_address(address).host.strip("[]"))
+    return hosts

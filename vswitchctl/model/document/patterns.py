@@ -73,8 +73,13 @@ _ANYWHERE: Final = {"enum": ["default", "0.0.0.0", "::"]}  # noqa: S104
 
 def any_case(*words: str) -> dict[str, Any]:
     """Return a JSON Schema for case-insensitive keywords, which editors can autocomplete."""
-    spelled = ("".join(f"[{c}{c.upper()}]" if c.isalpha() else c for c in word) for word in words)
-    return {"anyOf": [{"enum": list(words)}, {"type": "string", "pattern": f"^({'|'.join(spelled)})$"}]}
+    alternatives = "|".join(_any_case_pattern(word) for word in words)
+    return {"anyOf": [{"enum": list(words)}, {"type": "string", "pattern": f"^({alternatives})$"}]}
+
+
+def _any_case_pattern(word: str) -> str:
+    """Return a regular expression such as '[iI][nN]' for 'in'."""
+    return "".join(f"[{letter}{letter.upper()}]" if letter.isalpha() else letter for letter in word)
 
 
 PEER: Final = {

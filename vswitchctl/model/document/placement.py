@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.derived import PLACEMENT, SHARED_VERSIONS, Appended, derived, derived_index
 from vswitchctl.model.document.node_index import index_nodes, with_appended
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology
 
 HOME = ""
@@ -81,6 +82,7 @@ class _LinkedNodes(NamedTuple):
 @derived_index("links")
 def _linked_nodes(_: Topology, appended: Appended[_LinkedNodes]) -> _LinkedNodes:
     earlier = appended.earlier or _LinkedNodes([], {})
+    # This runs for every link of a large topology, for which `split_end` is too slow.
     pairs = [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0]) for link in appended.entries]
     neighbours = defaultdict[str, list[str]](list)
     for a, b in pairs:
@@ -93,11 +95,11 @@ def _linked_nodes(_: Topology, appended: Appended[_LinkedNodes]) -> _LinkedNodes
 def _compute_placement(topology: Topology) -> Mapping[str, str]:
     only_host = _only_host(topology)
     infrastructure = index_nodes(topology).infrastructure
-    node_hosts = {
-        name: place
-        for name, node in topology.nodes.items()
-        if (place := _declared_location(node, only_host) if name in infrastructure else node.host) is not None  # type: ignore[union-attr]  # VMs and namespaces have a host.
-    }
+    node_hosts = {}
+    for name, node in topology.nodes.items():
+        place = _declared_location(node, only_host) if name in infrastructure else node.host  # type: ignore[union-attr]  # VMs and namespaces have a host.
+        if place is not None:
+            node_hosts[name] = place
     unplaced = topology.nodes.keys() - node_hosts.keys()
     unplaced -= {name for name, node in infrastructure.items() if isinstance(node, (Bridge, Spanning))}
     neighbours = _linked_nodes(topology).neighbours
@@ -144,7 +146,7 @@ def _declared_location(node: Node, only: str | None) -> str | None:
 def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
     """Return the tunnel endpoint (VTEP) addresses, indexed by host or remote switch."""
     addresses = {
-        name: host.address.partition("/")[0] for name, host in topology.hosts.items() if host.address
+        name: strip_prefix_length(host.address) for name, host in topology.hosts.items() if host.address
     }
     return addresses | {
         name: switch.address for name, switch in remote_switches(topology).items() if switch.address
@@ -208,7 +210,9 @@ def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
         if not ((a in bridges and b in bridges) or a in overlays or b in overlays):
             continue
         kind = tunnel_kind(topology, link, places)
-        for end, peer in link.ways if kind else ():
+        if not kind:
+            continue
+        for end, peer in link.ways:
             mesh = topology.nodes.get(peer)
             if isinstance(mesh, Overlay):
                 yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], number, peer)
@@ -222,6 +226,9 @@ def tunnel_kind(topology: Topology, link: Link, places: Mapping[str, str]) -> st
     for node in nodes:
         if isinstance(node, Overlay):
             return node.encapsulation
-    if not all(isinstance(node, Bridge) for node in nodes) or len({places.get(e) for e in link.ends}) == 1:
+    if not all(isinstance(node, Bridge) for node in nodes):
+        return ""
+    a, b = link.ends
+    if places.get(a) == places.get(b):
         return ""
     return link.kind if link.kind in UDP_PORTS else "vxlan"

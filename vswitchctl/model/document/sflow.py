@@ -34,7 +34,13 @@ class Collector(NamedTuple):
 def parse_collector(text: str) -> Collector:
     """Parse an IP address with an optional port. Raise ValueError if Open vSwitch could not send to it."""
     match = _WITH_PORT.fullmatch(text)
-    host, port = (match[1] or match[2], int(match[3] or SFLOW_PORT)) if match else (text, SFLOW_PORT)
+    if match:
+        bracketed, plain, port_text = match.groups()
+        host = bracketed or plain
+        port = int(port_text or SFLOW_PORT)
+    else:
+        host = text
+        port = SFLOW_PORT
     try:
         address = ip_address(host)
     except ValueError:

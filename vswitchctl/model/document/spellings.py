@@ -87,15 +87,12 @@ def probable_length(address: IPv4Address | IPv6Address) -> int:
     """Guess a subnet's prefix length from its trailing zeros, such as 16 for 10.1.0.0."""
     bits_per_part = 8 if address.version == 4 else 16
     parts = address.max_prefixlen // bits_per_part
-    significant_parts = next(
-        (
-            part
-            for part in range(parts, 0, -1)
-            if int(address) >> bits_per_part * (parts - part) & (1 << bits_per_part) - 1
-        ),
-        0,
-    )
-    return significant_parts * bits_per_part
+    part_mask = (1 << bits_per_part) - 1
+    remaining = int(address)
+    while parts and (remaining & part_mask) == 0:
+        remaining >>= bits_per_part
+        parts -= 1
+    return parts * bits_per_part
 
 
 def subnet(value: str, info: ValidationInfo) -> str:
@@ -199,10 +196,9 @@ def _lower(value: Any) -> Any:
 
 def _one_or_many(value: Any) -> Any:
     """Wrap a single value in a tuple, so that users can omit the brackets of a one-item list."""
-    is_single_value = isinstance(value, str | int | float | Mapping | BaseModel) and not isinstance(
-        value, bool
-    )
-    return (value,) if is_single_value else value
+    if isinstance(value, bool):
+        return value
+    return (value,) if isinstance(value, str | int | float | Mapping | BaseModel) else value
 
 
 ANY_CASE: Final = BeforeValidator(_lower)

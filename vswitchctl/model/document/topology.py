@@ -127,13 +127,10 @@ def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespa
                 for sibling_name, sibling in node.interfaces.items()
                 if name in (sibling_name, base_of(sibling_name))
             }
-            generated |= {
-                f"{name}.{network.vlan}": Interface(network=network_name, port_security=False)
-                for network_name, network in networks.items()
-                if network.tenant == node.tenant
-                and network.vlan is not None
-                and network_name not in declared_networks
-            }
+            for network_name, network in networks.items():
+                if network.tenant != node.tenant or network.vlan is None or network_name in declared_networks:
+                    continue
+                generated[f"{name}.{network.vlan}"] = Interface(network=network_name, port_security=False)
     added = {name: interface for name, interface in generated.items() if name not in node.interfaces}
     return node.model_copy(update={"interfaces": {**node.interfaces, **added}}) if added else node
 
@@ -269,26 +266,31 @@ class Topology(Entity):
             return links
         nodes = info.data.get("nodes", {}).items()
         interfaces = {name: node.interfaces for name, node in nodes if isinstance(node, EndpointNode)}
-        switches = {end: peer for link in links if link.kind != "vlan" for end, peer in link.ways}
-        missing_links = unlinked(interfaces, switches, {end for link in links for end in link.ends})
+        switches: dict[str, str] = {}
+        linked = set[str]()
+        for link in links:
+            linked.update(link.ends)
+            if link.kind != "vlan":
+                switches.update(link.ways)
+        missing_links = unlinked(interfaces, switches, linked)
         return (*links, *(Link(ends=ends, kind="vlan") for ends in missing_links))
 
     def interface(self, end: str) -> Interface | None:
         """Return the interface with the name 'node:interface', or None if it does not exist."""
+        # This is a hot path, so it avoids `split_end`, and passes a tuple instead of a union to `isinstance`.
         node_name, _, interface_name = end.partition(":")
         node = self.nodes.get(node_name)
-        # Pass a tuple to `isinstance`, because a union takes twice as long and this is a hot path.
         return node.interfaces.get(interface_name) if isinstance(node, (Namespace, Vm)) else None
 
     def endpoints(self) -> dict[str, Interface]:
         """Return all interfaces of the topology in file order, indexed by 'node:interface'."""
-        return {
-            f"{name}:{interface_name}": interface
-            for name, node in self.nodes.items()
+        interfaces = {}
+        for name, node in self.nodes.items():
             # Compare the type directly first, because a failing `isinstance` check is slow.
-            if type(node) is Vm or isinstance(node, EndpointNode)
-            for interface_name, interface in node.interfaces.items()
-        }
+            if type(node) is Vm or isinstance(node, EndpointNode):
+                for interface_name, interface in node.interfaces.items():
+                    interfaces[f"{name}:{interface_name}"] = interface
+        return interfaces
 
     def storm(self, end: str) -> Storm:
         """Return the storm control limits of an interface or uplink, with defaults from its network."""
@@ -323,7 +325,7 @@ class Topology(Entity):
 
         The default is the NIC's address for a VM, and a generated address for a namespace.
         """
-        node_name, _, interface_name = end.partition(":")
+        node_name, _, interface_name = end.partition(":")  # A hot path, like `interface`.
         interface = self.interface(end)
         declared = interface.mac if interface is not None else None
         if isinstance(self.nodes.get(node_name), Vm):

@@ -32,8 +32,10 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
     For speed, all objects of the same type are checked together.
     """
     for model in set(map(type, entities)):
+        if not issubclass(model, BaseModel):
+            continue
         instances = [entity for entity in entities if type(entity) is model]
-        for declared in _keys_leading_to(model, "since") if issubclass(model, BaseModel) else ():
+        for declared in _keys_leading_to(model, "since"):
             default = declared.default
             options = declared.options
             values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
@@ -73,7 +75,8 @@ def endpoint_references(entity: BaseModel, path: KeyPath = ()) -> Iterator[tuple
 
 def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]]:
     if isinstance(value, (dict, tuple)):
-        for step, item in value.items() if isinstance(value, dict) else enumerate(value):
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for step, item in children:
             yield from _items_with_paths(item, (*path, step))
     else:
         yield path, value

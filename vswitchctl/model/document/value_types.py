@@ -28,26 +28,23 @@ from vswitchctl.model.document.spellings import (
 )
 from vswitchctl.model.document.vlan_interfaces import tag_of
 
+# The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6).
 VLAN_MIN = 1
 VLAN_MAX = 4094
-"""The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6)."""
 
+# The range of usable virtual network identifiers (VNIs). A VNI has 24 bits (RFC 7348 section 5, RFC 8926
+# section 3.4). VNI 0 is left for tunnel traffic that belongs to no network.
 VNI_MIN = 1
 VNI_MAX = 2**24 - 1
-"""The range of usable virtual network identifiers (VNIs).
-
-A VNI has 24 bits (RFC 7348 section 5, RFC 8926 section 3.4). VNI 0 is left for tunnel traffic that belongs to
-no network.
-"""
 
 
 LEARN_LIMIT = 1024
 """The default limit on the number of MAC addresses that a bridge learns per port and network."""
 
 
+# The range of valid MTUs. IPv4 needs 68 bytes (RFC 791), and a veth supports at most 65535.
 MTU_MIN = 68
 MTU_MAX = 65535
-"""The range of valid MTUs. IPv4 needs 68 bytes (RFC 791), and a veth supports at most 65535."""
 
 
 NAME = r"^[A-Za-z0-9][A-Za-z0-9_.-]*$"

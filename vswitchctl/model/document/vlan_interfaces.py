@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping
 
+from vswitchctl.model.identifiers import split_end
+
 TAGS = range(1, 4095)
 """The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6)."""
 
@@ -22,8 +24,8 @@ def base_of(name: str) -> str:
 
 def carrier_of(end: str) -> str:
     """Return the full name of a VLAN interface's parent, such as 'fw:eth0' for 'fw:eth0.101'."""
-    node, _, name = end.partition(":")
-    return f"{node}:{base_of(name)}"
+    node, interface = split_end(end)
+    return f"{node}:{base_of(interface)}"
 
 
 def tag_of(name: str) -> int:

@@ -35,7 +35,11 @@ class BondState(NamedTuple):
     @property
     def text(self) -> str:
         """Return a summary of the bond's members, such as 'wan0 active, wan1 down'."""
-        return ", ".join(" ".join(filter(None, (member.name, self._word(member)))) for member in self.members)
+        texts = []
+        for member in self.members:
+            words = [member.name, self._word(member)]
+            texts.append(" ".join(word for word in words if word))
+        return ", ".join(texts)
 
     def _word(self, member: BondMember) -> str:
         if not member.up:

@@ -30,7 +30,12 @@ class PortVlan(NamedTuple):
 def format_port_settings(vlans: Iterable[PortVlan], *, isolated: bool) -> str:
     """Encode a bridge port's settings as text. The text is empty for the kernel's default settings."""
     vlan_list = ",".join(f"{vlan.vid}{_format_flags(vlan)}" for vlan in vlans)
-    return " ".join(filter(None, (ISOLATED if isolated else "", f"{_VLANS}{vlan_list}" if vlan_list else "")))
+    words = []
+    if isolated:
+        words.append(ISOLATED)
+    if vlan_list:
+        words.append(f"{_VLANS}{vlan_list}")
+    return " ".join(words)
 
 
 def _format_flags(vlan: PortVlan) -> str:
@@ -41,7 +46,9 @@ def _format_flags(vlan: PortVlan) -> str:
 def port_vlans(words: str) -> Iterator[PortVlan]:
     """Yield the VLANs in encoded port settings, such as 'isolated vlans=42:pu,43'."""
     for word in words.split():
-        for text in word.removeprefix(_VLANS).split(",") if word.startswith(_VLANS) else ():
+        if not word.startswith(_VLANS):
+            continue
+        for text in word.removeprefix(_VLANS).split(","):
             match = _VLAN.fullmatch(text)
             if match is not None:
                 flags = match[2] or ""

@@ -28,31 +28,25 @@ Count = Annotated[int, Field(ge=0, lt=1 << 64)]
 Labels = Annotated[int, Field(ge=0, lt=1 << 128)]
 
 
+# The bits that vswitchctl's flows set in the conntrack mark of a connection.
+# See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
 ENDED = 1
+"""An ACL rule now denies the connection."""
 FROM_PORT = 2
+"""The connection is outbound from the interface that has the ACL."""
 CARRIED = 4
+"""The entry was copied from another switch, with its direction reversed."""
 RENEWED = 8
+"""A later packet has restored the direction of a copied entry."""
 KNOWN = 16
-"""The bits that vswitchctl's flows set in the conntrack mark of a connection.
+"""The connection is committed to conntrack."""
 
-- `ENDED` means that an ACL rule now denies the connection.
-- `FROM_PORT` means that the connection is outbound from the interface that has the ACL.
-- `CARRIED` means that the entry was copied from another switch, with its direction reversed.
-- `RENEWED` means that a later packet has restored the direction of a copied entry.
-- `KNOWN` means that the connection is committed to conntrack.
-
-See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
-"""
-
+# The conntrack mark bits that are used to recover a TCP connection that conntrack has lost.
+# See `openflow_apps/conntrack/recovered_connections.py`.
 ASKED = 32
+"""The client was sent a probe to check whether the connection still exists."""
 TOLD = 64
-"""The conntrack mark bits that are used to recover a TCP connection that conntrack has lost.
-
-- `ASKED` means that the client was sent a probe to check whether the connection still exists.
-- `TOLD` means that a TCP reset in reply to the probe is forwarded to the server.
-
-See `openflow_apps/conntrack/recovered_connections.py`.
-"""
+"""A TCP reset in reply to the probe is forwarded to the server."""
 
 UDP_TIMEOUT = 150
 """The idle timeout for UDP through NAT, in seconds. RFC 4787 (REQ-5) requires at least 120."""

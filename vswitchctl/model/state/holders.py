@@ -41,13 +41,17 @@ class Holder(NamedTuple):
         A router keeps its state when it gains or loses a network, but not when inside addresses pass from one
         network to another.
         """
-        if former is None or self == former:
-            return former is not None
-        return (self.owner, self.identity) == (former.owner, former.identity) and not any(
-            network != former_network and ip_network(subnet).overlaps(ip_network(former_subnet))
-            for subnet, network in set(self.subnets).difference(former.subnets)
-            for former_subnet, former_network in former.subnets
-        )
+        if former is None:
+            return False
+        if self == former:
+            return True
+        if (self.owner, self.identity) != (former.owner, former.identity):
+            return False
+        for subnet, network in set(self.subnets).difference(former.subnets):
+            for former_subnet, former_network in former.subnets:
+                if network != former_network and ip_network(subnet).overlaps(ip_network(former_subnet)):
+                    return False
+        return True
 
 
 NO_HOLDER: Final = Holder(Owner("", EntityId("")))

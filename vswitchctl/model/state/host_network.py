@@ -57,7 +57,10 @@ class HostNetwork:
 
     @property
     def addresses(self) -> tuple[IPv4Interface, ...]:
-        return tuple(address for interface in self.interfaces for address in interface.addresses)
+        addresses: list[IPv4Interface] = []
+        for interface in self.interfaces:
+            addresses += interface.addresses
+        return tuple(addresses)
 
     @property
     def default_routes(self) -> tuple[HostRoute, ...]:

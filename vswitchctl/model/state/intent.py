@@ -19,7 +19,7 @@ from vswitchctl.model.document.placement import (
     remote_switches,
 )
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_source
 from vswitchctl.model.topology import Group, Link, Topology, link_name
 
 Acls = Mapping[str, Sequence[Rule]]
@@ -114,44 +114,48 @@ def zone_entity(user: str) -> EntityId:
     return EntityId(user) if Section.ROUTERS.has(user) else Section.INTERFACES.id(user)
 
 
+class _DaemonPart(NamedTuple):
+    nodes: list[str]
+    links: list[Link]
+
+
 @derived(*PLACEMENT)
-def _group_by_daemon(topology: Topology) -> Mapping[str, tuple[list[str], list[Link]]]:
+def _group_by_daemon(topology: Topology) -> Mapping[str, _DaemonPart]:
     """Map each host to the nodes that its daemon configures, and to the links of these nodes."""
     hosts = daemons(topology)
-    groups = defaultdict[str, tuple[list[str], list[Link]]](lambda: ([], []))
+    groups = defaultdict[str, _DaemonPart](lambda: _DaemonPart([], []))
     for name, host in hosts.items():
-        groups[host][0].append(name)
+        groups[host].nodes.append(name)
     for link in topology.links:
         for host in {hosts[node] for node, _ in map(split_end, link.ends) if node in hosts}:
-            groups[host][1].append(link)
+            groups[host].links.append(link)
     return dict(groups)
 
 
 def entities_at(stored: Stored, host: str) -> frozenset[str]:
     """Return the names of the topology's objects on the given host, such as 'nodes/web1'."""
     topology = stored.topology
-    groups = [
-        group for place, group in _group_by_daemon(topology).items() if is_here(place, host, stored.home)
-    ]
-    nodes = {name: topology.nodes[name] for names, _ in groups for name in names}
+    nodes = {}
+    links: list[Link] = []
+    for place, part in _group_by_daemon(topology).items():
+        if is_here(place, host, stored.home):
+            nodes.update({name: topology.nodes[name] for name in part.nodes})
+            links += part.links
     interfaces = topology.model_copy(update={"nodes": nodes}).endpoints()
     networks = {interface.network for interface in interfaces.values()}
     networks |= {getattr(topology.nodes[name], "network", None) or "" for name in nodes} - {""}
     tenants = {topology.networks[name].tenant for name in networks if name in topology.networks}
     routers = (name for name, router in topology.routers.items() if not networks.isdisjoint(router.networks))
-    links = (link for _, group_links in groups for link in group_links)
-    return frozenset(
-        (
-            *((Section.HOSTS.id(host),) if host in topology.hosts else ()),
-            *(Section.TENANTS.id(name) for name in tenants),
-            *(Section.NETWORKS.id(name) for name in networks),
-            *(Section.NODES.id(name) for name in nodes),
-            *(Section.INTERFACES.id(end) for end in interfaces),
-            *(Section.LINKS.id(link_name(link)) for link in links),
-            *(Section.ACLS.id(name) for interface in interfaces.values() for name in interface.acls),
-            *(Section.ROUTERS.id(name) for name in routers),
-        )
-    )
+    entities = [Section.HOSTS.id(host)] if host in topology.hosts else []
+    entities += [Section.TENANTS.id(name) for name in tenants]
+    entities += [Section.NETWORKS.id(name) for name in networks]
+    entities += [Section.NODES.id(name) for name in nodes]
+    entities += [Section.INTERFACES.id(end) for end in interfaces]
+    entities += [Section.LINKS.id(link_name(link)) for link in links]
+    for interface in interfaces.values():
+        entities += map(Section.ACLS.id, interface.acls)
+    entities += [Section.ROUTERS.id(name) for name in routers]
+    return frozenset(entities)
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,7 +177,7 @@ class PolicyChange:
 
         For example, the key 'acls/web/1' stands for the first rule of the ACL 'web'.
         """
-        file = self.source.rpartition(":")[0]
+        file = split_source(self.source).file
         rule_sources = {
             f"{self.entity}/{number}": f"{file}:{line}" for number, line in enumerate(self.lines, 1)
         }

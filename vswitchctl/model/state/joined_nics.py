@@ -89,7 +89,16 @@ class JoinedNic(NamedTuple):
 
     @property
     def nic(self) -> JoiningNic:
-        return JoiningNic(*self[1:8], self.exact_name)
+        return JoiningNic(
+            self.topology,
+            self.network,
+            self.portgroup,
+            self.domain,
+            self.name,
+            self.mac,
+            self.problem,
+            self.exact_name,
+        )
 
     @property
     def domain_name(self) -> str:
@@ -174,7 +183,8 @@ def network_uuid(topology: str, network: str) -> str:
     """
     digest = hashlib.blake2b(f"{topology}/{network}".encode(), digest_size=10).digest()
     value = bytearray(_UUID_PREFIX + digest)
-    value[6], value[8] = 0x80 | value[6] & 0x0F, 0x80 | value[8] & 0x3F
+    value[6] = 0x80 | (value[6] & 0x0F)  # The version.
+    value[8] = 0x80 | (value[8] & 0x3F)  # The variant.
     return str(UUID(bytes=bytes(value)))
 
 

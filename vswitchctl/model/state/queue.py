@@ -54,15 +54,14 @@ class QueuesSpec:
 
     def difference(self, wanted: QueuesSpec) -> str:
         """Describe how the port's maximum rate and its queues must change to match `wanted`."""
-        parts = (
-            [f"the maximum rate changes from {self.rate_text} to {wanted.rate_text}"]
-            if self.rate != wanted.rate
-            else []
-        )
+        parts = []
+        if self.rate != wanted.rate:
+            parts.append(f"the maximum rate changes from {self.rate_text} to {wanted.rate_text}")
         return ", ".join([*parts, *_truncate_list(list(self._describe_queue_changes(wanted)))])
 
     def _describe_queue_changes(self, wanted: QueuesSpec) -> Iterator[str]:
-        current, desired = ({queue.number: queue for queue in spec.guaranteed} for spec in (self, wanted))
+        current = {queue.number: queue for queue in self.guaranteed}
+        desired = {queue.number: queue for queue in wanted.guaranteed}
         for number in sorted(current.keys() | desired.keys()):
             present = current.get(number)
             needed = desired.get(number)
@@ -75,4 +74,7 @@ class QueuesSpec:
 
 def _truncate_list(texts: list[str]) -> list[str]:
     omitted = len(texts) - MAX_LISTED_QUEUES
-    return [*texts[:MAX_LISTED_QUEUES], *([f"and {omitted} more"] if omitted > 0 else [])]
+    listed = texts[:MAX_LISTED_QUEUES]
+    if omitted > 0:
+        listed.append(f"and {omitted} more")
+    return listed

@@ -362,12 +362,12 @@ class ImpactView(View):
         of the traffic.
         """
         views: tuple[ImpactView, ...] = (self, *others)
-        return self.model_copy(
-            update={
-                "replugged": tuple(sorted({entity for view in views for entity in view.replugged})),
-                "bridges": tuple(bridge for view in views for bridge in view.bridges),
-            }
-        )
+        replugged = set[str]()
+        bridges: list[FlowBudget] = []
+        for view in views:
+            replugged.update(view.replugged)
+            bridges += view.bridges
+        return self.model_copy(update={"replugged": tuple(sorted(replugged)), "bridges": tuple(bridges)})
 
 
 class UndoneGeneration(View):
@@ -469,10 +469,12 @@ class PlanView(View):
 
     def beside(self, *others: PlanView) -> Self:
         """Return a copy of this plan that also contains the changes from the plans of other hosts."""
-        names = ("changes", "flows", "warnings", "foreign")
-        parts = {name: [entry for view in (self, *others) for entry in getattr(view, name)] for name in names}
+        update: dict[str, object] = {}
+        for name in ("changes", "flows", "warnings", "foreign"):
+            entries = list(getattr(self, name))
+            for view in others:
+                entries += getattr(view, name)
+            update[name] = tuple(entries)
         impacts = [view.impact for view in others if view.impact is not None]
-        impact = self.impact and self.impact.beside(*impacts)
-        return self.model_copy(
-            update={**{name: tuple(part) for name, part in parts.items()}, "impact": impact}
-        )
+        update["impact"] = self.impact and self.impact.beside(*impacts)
+        return self.model_copy(update=update)

@@ -97,9 +97,13 @@ class Caller:
     @property
     def account(self) -> str:
         """Return the key under which the caller's requests are rate-limited, or '' if no limit applies."""
-        if self.host and self.origin is not None and self.origin[1]:
-            return f"token {self.origin[1]} through host {self.host}"
-        return f"host {self.host}" if self.host else f"token {self.token}" if self.token else ""
+        if not self.host:
+            return f"token {self.token}" if self.token else ""
+        if self.origin is not None:
+            _, user_token = self.origin
+            if user_token:
+                return f"token {user_token} through host {self.host}"
+        return f"host {self.host}"
 
     @property
     def user(self) -> tuple[Role, str]:
@@ -117,7 +121,10 @@ anyio copies this context variable into the worker threads that handle the reque
 def acts_for_viewer() -> bool:
     """Check whether the current request comes from a read-only caller, which must not hinder operators."""
     caller = CALLER.get()
-    return caller is not None and caller.user[0] is Role.VIEWER
+    if caller is None:
+        return False
+    role, _ = caller.user
+    return role is Role.VIEWER
 
 
 class CallerView(View):
@@ -191,7 +198,7 @@ class NewToken(RequestBody):
     )
 
     @model_validator(mode="after")
-    def _a_tenant_only_looks(self) -> NewToken:
+    def _require_viewer_for_tenant(self) -> NewToken:
         if self.tenant is not None and self.role is not Role.VIEWER:
             raise ValueError(
                 f"a token that is limited to one tenant cannot have the role {self.role.value}, because "
