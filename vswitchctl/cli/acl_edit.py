@@ -56,16 +56,13 @@ def register(app: typer.Typer) -> None:
         commands = typer.Typer(name=name, help=text, no_args_is_help=True)
         add_list_command(commands, section, f"the {noun}s")
         commands.command("show", help=f"Print one {noun} in the syntax of a topology file.")(show)
-        commands.command("set", help=f"Add or replace one {noun}. The rest of the topology is not changed.")(
-            put
+        set_help = f"Add or replace one {noun}. The rest of the topology is not changed."
+        commands.command("set", help=set_help)(put)
+        remove_help = (
+            f"Remove one {noun} from a topology. "
+            f"The command fails if the topology still refers to that {noun}."
         )
-        commands.command(
-            "remove",
-            help=(
-                f"Remove one {noun} from a topology. The command fails if the topology still refers to that "
-                f"{noun}."
-            ),
-        )(remove)
+        commands.command("remove", help=remove_help)(remove)
         if section == "acls":
             commands.command()(add)
             add_audit_commands(commands)
@@ -113,9 +110,8 @@ def put(
     change = load_entry(file, _selected_section(ctx), name, print_findings)
     with context.client(ctx) as client:
         if dry_run:
-            exit_with_plan(
-                plan_policy_change(client, read_current(client, topology)[1], change), json, verbose
-            )
+            _, stored = read_current(client, topology)
+            exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)
 
 
@@ -136,7 +132,6 @@ def remove(
         if dry_run:
             # Check that the ACL or group exists before previewing its removal.
             client.policy(topology, change.section, name)
-            exit_with_plan(
-                plan_policy_change(client, read_current(client, topology)[1], change), json, verbose
-            )
+            _, stored = read_current(client, topology)
+            exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)

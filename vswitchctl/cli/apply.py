@@ -120,12 +120,14 @@ def confirm(
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
+    declared_changes = () if declared is None else declared.changes
     changes_hosts = bool(plan.changes or plan.flows)
-    if yes or not (changes_hosts or (declared is not None and declared.changes)):
+    if yes or not (changes_hosts or declared_changes):
         return
     if sys.stdin is None or not sys.stdin.isatty():
-        changes = declared.changes if declared is not None else ()
-        loses_assertion = any(change.kind == "assertion" and change.action != "add" for change in changes)
+        loses_assertion = any(
+            change.kind == "assertion" and change.action != "add" for change in declared_changes
+        )
         if not changes_hosts and not loses_assertion:  # Such a change needs no --yes.
             return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")

@@ -28,7 +28,9 @@ def print_faults(client: Client, topology: str) -> None:
         subject = "the other hosts" if host == "*" else f"host {host}"
         print_lines([f"warning: the health of {subject} is unknown: {reason}"], err=True)
     root_faults = without_consequences(faults)
-    reasons = list({fault.cause: fault.reason for fault in reversed(root_faults)}.values())[::-1]
+    # List each cause once, with the reason of its first fault, and in the order of its last fault.
+    reason_by_cause = {fault.cause: fault.reason for fault in reversed(root_faults)}
+    reasons = list(reversed(reason_by_cause.values()))
     if not reasons:
         return
     lines = [f"warning: topology '{topology}' is in sync, but not everything works:"]

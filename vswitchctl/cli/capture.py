@@ -103,9 +103,10 @@ def _build_request(**options: object) -> CaptureRequest:
             {key: value for key, value in options.items() if value is not None}
         )
     except ValidationError as error:
-        name, reason = error.errors()[0]["loc"][0], error.errors()[0]["msg"]
+        first = error.errors()[0]
+        name = first["loc"][0]
         subject = "the filter" if name == "filter" else f"the value of --{name}"
-        raise UserError(f"{subject} is invalid: {reason}", "see vswitchctl capture --help") from None
+        raise UserError(f"{subject} is invalid: {first['msg']}", "see vswitchctl capture --help") from None
 
 
 @contextmanager

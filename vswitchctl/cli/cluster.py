@@ -259,7 +259,8 @@ def _wait_until_ready(settings: Settings, timeout: float) -> None:
     def is_ready(view: MembershipView) -> bool:
         return any((host.name, host.address, host.state) == expected for host in view.hosts)
 
-    if not is_ready(view := wait_for(settings, is_ready, timeout)):
+    view = wait_for(settings, is_ready, timeout)
+    if not is_ready(view):
         raise Unreachable(
             f"this host has its new address, but is not ready: {'; '.join(view.problems)}",
             "to follow the progress, run: vswitchctl cluster status --wait",

@@ -100,7 +100,8 @@ class Commands(Group):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
             # If the name is unknown, load all commands so that Typer can suggest a similar name.
-            for file in [FILES[cmd_name]] if cmd_name in FILES else dict.fromkeys(FILES.values()):
+            files = [FILES[cmd_name]] if cmd_name in FILES else dict.fromkeys(FILES.values())
+            for file in files:
                 self.commands.update(commands_of(file))
         return self.commands.get(cmd_name)
 

@@ -47,7 +47,10 @@ def confirm(
     """
     with context.client(ctx) as client:
         view = _confirm_change(client, name)
-    print_json(view) if json else print_text(f"{name}: generation {view.generation} is confirmed")
+    if json:
+        print_json(view)
+    else:
+        print_text(f"{name}: generation {view.generation} is confirmed")
 
 
 def _confirm_change(client: Client, name: str, generation: int | None = None) -> GenerationView:
@@ -86,10 +89,12 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
         f"{name}: the change will be rolled back at {expiry} unless confirmed. Press Enter to keep the change"
     )
     seconds_left = (deadline - datetime.now(UTC)).total_seconds()
-    pressed = select.select([sys.stdin], [], [], max(0.0, seconds_left))[0] and sys.stdin.readline()
+    readable, _, _ = select.select([sys.stdin], [], [], max(0.0, seconds_left))
+    pressed = readable and sys.stdin.readline()
     if pressed:
         with suppress(NotFound, Outdated):  # The change was confirmed or rolled back during the prompt.
-            print_text(f"{name}: generation {_confirm_change(client, name, number).generation} is confirmed")
+            confirmed = _confirm_change(client, name, number)
+            print_text(f"{name}: generation {confirmed.generation} is confirmed")
             return
     view = _fetch_topology_if_current(client, operation)
     if view is not None and view.confirm_by is None:  # Another client confirmed the change.

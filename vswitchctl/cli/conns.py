@@ -92,7 +92,10 @@ def conns(
     with context.client(ctx) as client:
         views = client.list("/connections", ConnectionView, **query)
         if not flush:
-            print_json(views) if json else print_views(COLUMNS, map(_connection_row, views), views)
+            if json:
+                print_json(views)
+            else:
+                print_views(COLUMNS, map(_connection_row, views), views)
             return
         if not any(value is not None for value in query.values()):
             raise UserError(
@@ -128,30 +131,18 @@ def _format_connection(view: ConnectionView) -> str:
     """
     original = view.original
     reply = view.reply
-    text = (
-        f"{view.protocol} {_format_address(original.source, original.source_port)} "
-        f"> {_format_destination(original)}"
-    )
+    source = _format_address(original.source, original.source_port)
+    text = f"{view.protocol} {source} > {_format_destination(original)}"
     if not view.router:
         return text
-    translated = (
-        _format_address(reply.destination, reply.destination_port),
-        _format_address(reply.source, reply.source_port),
-    )
-    source = (
-        ""
-        if translated[0] == _format_address(original.source, original.source_port)
-        else f" as {translated[0]}"
-    )
-    return (
-        text
-        + source
-        + (
-            ""
-            if translated[1] == _format_address(original.destination, original.destination_port)
-            else f" to {translated[1]}"
-        )
-    )
+    # Replies are addressed to the translated source, and come from the translated destination.
+    translated_source = _format_address(reply.destination, reply.destination_port)
+    if translated_source != source:
+        text += f" as {translated_source}"
+    translated_destination = _format_address(reply.source, reply.source_port)
+    if translated_destination != _format_address(original.destination, original.destination_port):
+        text += f" to {translated_destination}"
+    return text
 
 
 def _format_destination(ends: EndsView) -> str:

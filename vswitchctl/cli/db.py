@@ -251,7 +251,7 @@ def backup(
     """
     if file.exists():
         raise UserError(f"the file {file} already exists", "choose another file")
-    _upkeep(ctx).backup(file)
+    _maintenance(ctx).backup(file)
     _print_result(json, {"file": file}, f"{file}: {file.stat().st_size:,} bytes")
 
 
@@ -279,8 +279,9 @@ def restore(
     settings = launch.running_settings(_load_settings_as_root(ctx))
     restoring = Restore(settings, file)
     preview = restoring.preview()
-    for warning in () if json else preview.warnings:
-        warning_line(warning)
+    if not json:
+        for warning in preview.warnings:
+            warning_line(warning)
     if not yes and not json:
         ask_yes_or_no(
             f"Replace all topologies, tokens and history with the contents of the backup {file}?",
@@ -318,7 +319,7 @@ def _format_restored(file: Path, result: Restored) -> list[str]:
 @group.command()
 def compact(ctx: typer.Context, json: JsonOption = False) -> None:
     """Remove old transactions from the database file. ovsdb-server also does this automatically."""
-    before, after = _upkeep(ctx).compact()
+    before, after = _maintenance(ctx).compact()
     _print_result(
         json,
         {"before": before, "after": after},
@@ -332,7 +333,7 @@ def upgrade(ctx: typer.Context, json: JsonOption = False) -> None:
 
     The database keeps running during the upgrade.
     """
-    before, after = _upkeep(ctx).upgrade()
+    before, after = _maintenance(ctx).upgrade()
     message = (
         f"the database already has the latest schema, version {before}"
         if before == after
@@ -347,7 +348,7 @@ def _cluster(ctx: typer.Context) -> Cluster:
     return Cluster(_load_settings_as_root(ctx))
 
 
-def _upkeep(ctx: typer.Context) -> DatabaseMaintenance:
+def _maintenance(ctx: typer.Context) -> DatabaseMaintenance:
     from vswitchctl.cluster.backup import DatabaseMaintenance
 
     return DatabaseMaintenance(_load_settings_as_root(ctx))

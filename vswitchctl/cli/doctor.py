@@ -67,10 +67,14 @@ def _print_findings(views: list[FindingView]) -> None:
 
 
 def _finding_row(view: FindingView) -> tuple[RenderableType, ...]:
-    entity = f"{view.topology}/{view.entity}" if view.entity else ""
-    location = " ".join(filter(None, (entity, f"({view.source})" if view.source else "")))
-    lines = [f"{view.found}" + (f": {location}" if location else "")]
-    lines += [f"→ {view.remedy}"] if view.remedy else []
+    location = []
+    if view.entity:
+        location.append(f"{view.topology}/{view.entity}")
+    if view.source:
+        location.append(f"({view.source})")
+    lines = [f"{view.found}: {' '.join(location)}" if location else view.found]
+    if view.remedy:
+        lines.append(f"→ {view.remedy}")
     return view.level, view.area, view.check, cell_of_lines(lines)
 
 

@@ -66,7 +66,9 @@ def graph(
         raise UserError("a drawing has no YAML format", "choose a format with --format, such as json")
     if json and picture not in (None, Picture.JSON):
         raise UserError(f"--json cannot be combined with --format {picture}", "omit one of the two options")
-    output_format = Picture.JSON if json else picture or _format_from_suffix(output)
+    if json:
+        picture = Picture.JSON
+    output_format = picture or _format_from_suffix(output)
     if output_format is Picture.PNG and output is None and sys.stdout.isatty():
         raise UserError("cannot write a PNG image to a terminal", "add -o topology.png")
     if what is None:

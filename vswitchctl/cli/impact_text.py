@@ -36,7 +36,7 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
             f"{_join_names(view.replugged)}"
         )
     for bridge in view.bridges:
-        label = f"{bridge.bridge}{f' of {bridge.host}' if bridge.host else ''}"
+        label = f"{bridge.bridge} of {bridge.host}" if bridge.host else bridge.bridge
         yield f"  the number of flows on bridge {label} goes from {bridge.before} to {bridge.after}"
     for acl in view.acls:
         yield (
@@ -71,6 +71,7 @@ MAX_NAMES = 8
 
 def _join_names(names: Sequence[str]) -> str:
     more = len(names) - MAX_NAMES
-    return ", ".join(names[:MAX_NAMES]) + (
-        f" and {more} more (add --json to list all names)" if more > 0 else ""
-    )
+    text = ", ".join(names[:MAX_NAMES])
+    if more > 0:
+        text += f" and {more} more (add --json to list all names)"
+    return text

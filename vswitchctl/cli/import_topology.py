@@ -200,7 +200,7 @@ def import_graph(
 def _write_topology(topology: Topology, output: Path | None, json: bool) -> None:
     from vswitchctl.topology.formats.networkx_io import dump_json, dump_yaml
 
-    text = (dump_json if json and not PRINTS_YAML.get() else dump_yaml)(topology)
+    text = dump_json(topology) if json and not PRINTS_YAML.get() else dump_yaml(topology)
     if output is None:
         print_document(text)
     else:

@@ -140,10 +140,8 @@ def run(arguments: list[str]) -> int:
         code = app(arguments, prog_name="vswitchctl", standalone_mode=False, obj=state)
         sys.stdout.flush()
     except _CommandLineError as error:
-        return _handle_error(
-            UserError(error.format_message().replace("Value error, ", "").rstrip("."), _help_hint(error)),
-            state,
-        )
+        message = error.format_message().replace("Value error, ", "").rstrip(".")
+        return _handle_error(UserError(message, _help_hint(error)), state)
     except VswitchctlError as error:
         return _handle_error(error, state)
     except BrokenPipeError:
@@ -153,7 +151,14 @@ def run(arguments: list[str]) -> int:
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED
     warn_of_missing_hosts(state.missing)
-    return code if isinstance(code, int) and code else int(bool(state.missing))
+    return _exit_code(code, state)
+
+
+def _exit_code(result: object, state: Invocation) -> int:
+    """Return the command's own exit code if it is not 0, and otherwise 1 if a host did not reply."""
+    if isinstance(result, int) and result:
+        return result
+    return 1 if state.missing else 0
 
 
 def _handle_error(error: VswitchctlError, state: Invocation) -> int:

@@ -43,14 +43,16 @@ def meters(
     with context.client(ctx) as client:
         if queues:
             views = client.list("/queues", QueueView, bridge=bridge)
-            print_json(views) if json else _print_rows(
-                QUEUE_COLUMNS, [_queue_row(view) for view in views], views
-            )
+            if json:
+                print_json(views)
+            else:
+                _print_rows(QUEUE_COLUMNS, [_queue_row(view) for view in views], views)
         else:
             limits = client.list("/meters", MeterView, bridge=bridge)
-            print_json(limits) if json else _print_rows(
-                METER_COLUMNS, [_meter_row(view) for view in limits], limits
-            )
+            if json:
+                print_json(limits)
+            else:
+                _print_rows(METER_COLUMNS, [_meter_row(view) for view in limits], limits)
 
 
 def _print_rows(columns: tuple[str, ...], rows: list[tuple[str, ...]], views: Sequence[OnHost]) -> None:
@@ -64,18 +66,27 @@ def _meter_row(view: MeterView) -> tuple[str, ...]:
     limit = f"{view.limits} {view.direction}: " if view.limits else ""
     unit = {"kbps": "kbit", "pps": "packets"}.get(view.unit, "")
     return (
-        view.bridge, str(view.id), "foreign" if view.foreign else split_entity(view.entity).name,
+        view.bridge,
+        str(view.id),
+        "foreign" if view.foreign else split_entity(view.entity).name,
         f"{limit}{view.rate} {unit}/s" if unit else view.config,
-        f"{view.burst} {unit}" if unit else "", str(view.packets), str(view.dropped_packets),
+        f"{view.burst} {unit}" if unit else "",
+        str(view.packets),
+        str(view.dropped_packets),
         view.source or "",
-    )  # fmt: skip
+    )
 
 
 def _queue_row(view: QueueView) -> tuple[str, ...]:
     settings = " ".join(f"{name}={value}" for name, value in sorted(view.config.items()))
     return (
-        view.bridge, view.port, view.qos, "" if view.queue is None else str(view.queue),
-        view.sender.partition("/")[2], settings,
-        "" if view.packets is None else str(view.packets), "" if view.bytes is None else str(view.bytes),
+        view.bridge,
+        view.port,
+        view.qos,
+        "" if view.queue is None else str(view.queue),
+        split_entity(view.sender).name,
+        settings,
+        "" if view.packets is None else str(view.packets),
+        "" if view.bytes is None else str(view.bytes),
         "foreign" if view.foreign else "vswitchctl",
-    )  # fmt: skip
+    )

@@ -213,9 +213,11 @@ def migrate(
         print_text(f"{domain} now runs on host {to}; the migration took {_format_duration(progress)}")
     else:
         print_text(f"{domain} is now on host {to}")
-    for note in () if json else progress.notes:
+    if json:
+        return
+    for note in progress.notes:
         print_text(note)
-    if progress.record is not None and not json:
+    if progress.record is not None:
         from vswitchctl.cli.migrations import along
 
         print_text(along(progress.record))
@@ -297,8 +299,11 @@ def evacuate(
         raise typer.Exit(1)
 
 
-def _format_result(one: EvacuationProgress) -> str:
-    return one.error or "; ".join((f"{one.phase}, after {_format_duration(one)}", *one.notes))
+def _format_result(result: EvacuationProgress) -> str:
+    if result.error:
+        return result.error
+    outcome = f"{result.phase}, after {_format_duration(result)}"
+    return "; ".join((outcome, *result.notes))
 
 
 def _format_duration(last: MigrationProgress) -> str:

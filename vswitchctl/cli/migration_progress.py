@@ -32,12 +32,12 @@ class ProgressDisplay:
     def add(self, guest: str, label: str = "") -> TaskID:
         """Return the bar of a VM, and create the bar if necessary."""
         if guest not in self._tasks:
-            self._tasks[guest] = self._bars.add_task(guest, total=None, said=label)
+            self._tasks[guest] = self._bars.add_task(guest, total=None, label=label)
         return self._tasks[guest]
 
     def show(self, guest: str, step: MigrationProgress) -> None:
         copied, total, label = _summarize(step)
-        self._bars.update(self.add(guest), completed=copied, total=total or None, said=label)
+        self._bars.update(self.add(guest), completed=copied, total=total or None, label=label)
         if step.warning and (guest, step.warning) not in self._warnings:
             self._warnings.add((guest, step.warning))
             warning_line(f"{guest}: {step.warning}")
@@ -56,7 +56,7 @@ def show_progress(*, json: bool) -> Iterator[ProgressDisplay]:
     columns = (
         TextColumn("{task.description}", markup=False),
         BarColumn(),
-        TextColumn("{task.fields[said]}", markup=False),
+        TextColumn("{task.fields[label]}", markup=False),
         TimeElapsedColumn(),
     )
     with Progress(*columns, console=terminal, transient=True, disable=not terminal.is_terminal) as bars:
@@ -66,11 +66,14 @@ def show_progress(*, json: bool) -> Iterator[ProgressDisplay]:
 def _summarize(step: MigrationProgress) -> tuple[int, int, str]:
     """Return the copied bytes, the total bytes and a description of a step."""
     has_only_disks = step.disk_total and not step.total  # libvirt copies the disks before the memory.
-    subject, total, remaining = (
-        ("disks", step.disk_total, step.disk_remaining)
-        if has_only_disks
-        else ("memory", step.total, step.remaining)
-    )
+    if has_only_disks:
+        subject = "disks"
+        total = step.disk_total
+        remaining = step.disk_remaining
+    else:
+        subject = "memory"
+        total = step.total
+        remaining = step.remaining
     if not total:
         return 0, 0, step.phase
     parts = [step.phase, f"{subject} copied: {(total - remaining) / MIB:.0f} of {total / MIB:.0f} MiB"]

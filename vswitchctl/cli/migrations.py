@@ -103,7 +103,8 @@ def _print_steps(view: MigrationView) -> None:
         f"migration of {_vm_name(view)} from {view.from_host} to "
         f"{view.to_host}, started {_format_start(view)}"
     )
-    print_text(f"{title}: {_replace_hyphens(view.outcome)}{view.reason and f' ({view.reason})'}")
+    reason = f" ({view.reason})" if view.reason else ""
+    print_text(f"{title}: {_replace_hyphens(view.outcome)}{reason}")
     print_text("")
     print_table(STEP_COLUMNS, _step_rows(view))
     print_text("")
@@ -124,14 +125,17 @@ def _step_rows(view: MigrationView) -> Iterator[Sequence[str]]:
     phase = ""
     previous_ms = 0
     for step in view.steps:
-        start, end = (
-            min(TIMELINE_WIDTH, round(TIMELINE_WIDTH * ms / max(1, view.took_ms)))
-            for ms in (previous_ms, step.at_ms)
-        )
+        start = _timeline_column(previous_ms, view.took_ms)
+        end = _timeline_column(step.at_ms, view.took_ms)
         bar = " " * start + "━" * (end - start)
-        yield "" if step.phase == phase else step.phase, STEP_LABELS[step.step], _format_ms(step.at_ms), bar
+        new_phase = "" if step.phase == phase else step.phase
+        yield new_phase, STEP_LABELS[step.step], _format_ms(step.at_ms), bar
         phase = step.phase
         previous_ms = step.at_ms
+
+
+def _timeline_column(ms: int, total_ms: int) -> int:
+    return min(TIMELINE_WIDTH, round(TIMELINE_WIDTH * ms / max(1, total_ms)))
 
 
 def along(view: MigrationView) -> str:

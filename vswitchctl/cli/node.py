@@ -142,5 +142,8 @@ def _change_node(
 
 def exit_with_plan(plan: PlanView, json: bool, verbose: bool) -> NoReturn:
     """Print the changes that a dry run found. Exit with code 2 if there are changes, and otherwise with 0."""
-    print_json(plan) if json else show_plan(plan, verbose=verbose)
+    if json:
+        print_json(plan)
+    else:
+        show_plan(plan, verbose=verbose)
     raise typer.Exit(0 if plan.empty else EXIT_CHANGES)

@@ -121,7 +121,8 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
         table.add_column(width=3)
         table.add_column(overflow="fold")
         table.add_column(overflow="fold")
-        for change in (change for change in changes if change.kind == kind):
+        of_kind = [change for change in changes if change.kind == kind]
+        for change in of_kind:
             mark, style = MARKS[change.action]
             label = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
             table.add_row(Text(f"  {mark}", style=style), label, _format_reason(change))
@@ -163,7 +164,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
 
 def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = ()) -> Iterator[Line]:
     for count in view.flows:
-        location = f"on {count.bridge}{f' of {count.host}' if count.host else ''}: "
+        location = f"on {count.bridge} of {count.host}: " if count.host else f"on {count.bridge}: "
         yield [("flows ", "bold"), (location, ""), *_flow_counts(count)]
     for interface, addresses in view.addresses.items():
         if interface not in named_elsewhere:

@@ -67,20 +67,15 @@ def change_text(change: DeclaredChange) -> str:
 
 def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:
     """Yield a line for each interface whose addresses change."""
-    for change in changes if verbose else islice(changes, MAX_LINES):
-        old, new = (", ".join(addresses) or "none" for addresses in (change.old, change.new))
+    shown = changes if verbose else islice(changes, MAX_LINES)
+    for change in shown:
+        old = ", ".join(change.old) or "none"
+        new = ", ".join(change.new) or "none"
         values = f"{old} -> {new}"
         yield [("address ", "bold"), (f"of {change.name}: {values}. {change.consequence}", "")]
     if not verbose and len(changes) > MAX_LINES:
-        yield [
-            (
-                (
-                    f"the addresses of {counted(len(changes) - MAX_LINES, 'more interface')} change; add "
-                    "--verbose to list all changes"
-                ),
-                "",
-            )
-        ]
+        omitted = counted(len(changes) - MAX_LINES, "more interface")
+        yield [(f"the addresses of {omitted} change; add --verbose to list all changes", "")]
 
 
 def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
@@ -106,7 +101,8 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
         ("gained", "green", [change for change in gains if change.networks[0] != "outside"]),
     )
     for word, style, selected in sections:
-        for change in selected if verbose else selected[:MAX_LINES]:
+        shown = selected if verbose else selected[:MAX_LINES]
+        for change in shown:
             yield [(f"  {word:6} ", style), (f"{change.traffic}: {pairs_text(change)}", "")]
         if not verbose and len(selected) > MAX_LINES:
             yield [
@@ -115,12 +111,8 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
             ]
     if not_compared:
         names = "; ".join(first_lines(not_compared, MAX_LINES, "change"))
-        yield [
-            (
-                f"  Other traffic may change too, because these changes were not fully compared: {names}",
-                "yellow",
-            )
-        ]
+        text = f"  Other traffic may change too, because these changes were not fully compared: {names}"
+        yield [(text, "yellow")]
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
@@ -129,7 +121,8 @@ def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterato
     Names that look like typos come first.
     """
     ordered = sorted(names, key=lambda name: name.suggestion is None)
-    for name in ordered if verbose else ordered[:MAX_LINES]:
+    shown = ordered if verbose else ordered[:MAX_LINES]
+    for name in shown:
         places = ", ".join(dict.fromkeys(use.source or use.entity for use in name.used_by))
         if name.suggestion:
             text = f"the name {name.name} matches no VM yet ({places}); did you mean '{name.suggestion}'?"
@@ -137,16 +130,8 @@ def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterato
             text = f"the name {name.name} matches no VM yet ({places})"
         yield [("note: ", "cyan"), (text, "")]
     if not verbose and len(names) > MAX_LINES:
-        yield [
-            ("note: ", "cyan"),
-            (
-                (
-                    f"no VM matches {counted(len(names) - MAX_LINES, 'more name')}; add --verbose to list "
-                    "all names"
-                ),
-                "",
-            ),
-        ]
+        omitted = counted(len(names) - MAX_LINES, "more name")
+        yield [("note: ", "cyan"), (f"no VM matches {omitted}; add --verbose to list all names", "")]
 
 
 def action_counts(actions: Iterable[str]) -> str:
@@ -174,10 +159,13 @@ def _title(change: DeclaredChange) -> str:
 
 
 def _details(change: DeclaredChange, verbose: bool) -> str:
-    context = f" {{{change.context}}}" if change.context else ""
+    text = " {" + change.context + "}" if change.context else ""
     fields = ", ".join(f"{field.key}: {_value(change, field, verbose)}" for field in change.fields)
-    source = f"  ({'was ' if change.action == 'remove' else ''}{change.source})" if change.source else ""
-    return f"{context}{': ' if fields else ''}{fields}{source}"
+    if fields:
+        text += f": {fields}"
+    if change.source:
+        text += f"  (was {change.source})" if change.action == "remove" else f"  ({change.source})"
+    return text
 
 
 def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
@@ -191,8 +179,8 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
 
 def pairs_text(change: ChangedPairs) -> str:
     """Name the two sides of a changed traffic, and its path. Older daemons send only some of the fields."""
-    source = _limited(change.source, getattr(change, "source_addresses", ""))
-    to = _limited(change.to, getattr(change, "to_addresses", ""))
+    source = _with_addresses(change.source, getattr(change, "source_addresses", ""))
+    to = _with_addresses(change.to, getattr(change, "to_addresses", ""))
     parts = [f"{source} → {to}"]
     address = getattr(change, "nat_address", "")
     if address:
@@ -212,5 +200,5 @@ def pairs_text(change: ChangedPairs) -> str:
     return ", ".join(parts)
 
 
-def _limited(name: str, addresses: str) -> str:
+def _with_addresses(name: str, addresses: str) -> str:
     return f"{name} ({addresses})" if addresses else name

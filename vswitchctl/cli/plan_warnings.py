@@ -25,11 +25,12 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
     """
     matches = [_VALIDATION_WARNING.fullmatch(warning) for warning in view.warnings]
     printed = _printed_warnings(view, document) if any(matches) else ()
-    warnings = (
-        match["text"] if match else warning
-        for warning, match in zip(view.warnings, matches, strict=True)
-        if not (match and _was_printed(match["text"], printed))
-    )
+    warnings = []
+    for warning, match in zip(view.warnings, matches, strict=True):
+        if match is None:
+            warnings.append(warning)
+        elif not _was_printed(match["text"], printed):
+            warnings.append(match["text"])
     return _merge_hosts(dict.fromkeys(warnings))
 
 

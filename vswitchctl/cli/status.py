@@ -105,22 +105,33 @@ def _print_problem(problem: ProblemView) -> None:
     from rich.text import Text
 
     console().print(Text.assemble(status_text(problem.severity), f": {problem.reason}"), soft_wrap=True)
-    place = [f"{'host' if len(problem.hosts) == 1 else 'hosts'} {_join_names(problem.hosts)}"] * bool(
-        problem.hosts
-    )
-    place += [f"{problem.topology}/{problem.entity}"] * bool(problem.entity)
-    place += [problem.source] if problem.source else []
-    lines = [f"  Where:  {'; '.join(place)}"] if place else []
-    lines += [f"  Impact: up to {counted(problem.endpoints, 'endpoint')}"] if problem.endpoints else []
-    lines += [f"  Also:   {line}" for line in first_lines(problem.consequences, MAX_LISTED, "consequence")]
-    print_lines([*lines, *([f"  Remedy: {problem.remedy}"] if problem.remedy else []), ""])
+    place = []
+    if problem.hosts:
+        noun = "host" if len(problem.hosts) == 1 else "hosts"
+        place.append(f"{noun} {_join_names(problem.hosts)}")
+    if problem.entity:
+        place.append(f"{problem.topology}/{problem.entity}")
+    if problem.source:
+        place.append(problem.source)
+
+    lines = []
+    if place:
+        lines.append(f"  Where:  {'; '.join(place)}")
+    if problem.endpoints:
+        lines.append(f"  Impact: up to {counted(problem.endpoints, 'endpoint')}")
+    for consequence in first_lines(problem.consequences, MAX_LISTED, "consequence"):
+        lines.append(f"  Also:   {consequence}")
+    if problem.remedy:
+        lines.append(f"  Remedy: {problem.remedy}")
+    print_lines([*lines, ""])
 
 
 def _join_names(names: tuple[str, ...]) -> str:
     omitted = len(names) - MAX_LISTED
-    return ", ".join(names[:MAX_LISTED]) + (
-        f" and {omitted} more (add --json to list all names)" if omitted > 0 else ""
-    )
+    text = ", ".join(names[:MAX_LISTED])
+    if omitted > 0:
+        text += f" and {omitted} more (add --json to list all names)"
+    return text
 
 
 def _closing_lines(view: StatusView) -> Iterator[str]:

@@ -21,6 +21,7 @@ from vswitchctl.cli.common.output import (
     require_consent,
 )
 from vswitchctl.errors import Unreachable, UserError, VswitchctlError
+from vswitchctl.model.identifiers import split_socket_address
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -147,7 +148,7 @@ def _print_invitation(access: Access, token: CreatedToken, output: Path | None) 
     print_lines(f"{label:<11}  {value}" for label, value in rows.items() if value)
     note_line(
         "send the token over a private channel, because you cannot display it again. If this host has a "
-        f"firewall, allow TCP port {access.url.rpartition(':')[2]}"
+        f"firewall, allow TCP port {split_socket_address(access.url).port}"
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal, cast
 
 import typer
 
@@ -202,7 +202,7 @@ def trace(
     request = TraceRequest(
         source=source, to=to, protocol=protocol, port=port, source_port=source_port, size=size,
         packet=packet,
-        version=6 if version == 6 else 4 if version == 4 else None,
+        version=cast("Literal[4, 6] | None", version),
         established=established, ct_state=ct_state, connection=connection,
     )  # fmt: skip
     with context.client(ctx, host) as client:
@@ -252,8 +252,10 @@ def _select_protocol(
     """Return the protocol and destination port. Raise UserError if the options select several protocols."""
     ports: tuple[tuple[Protocol, int | None], ...] = (("tcp", tcp), ("udp", udp), ("sctp", sctp))
     selected: list[tuple[Protocol, int | None]] = [(name, port) for name, port in ports if port is not None]
-    selected += [("icmp", None)] if icmp else []
-    selected += [("any", None)] if frame else []
+    if icmp:
+        selected.append(("icmp", None))
+    if frame:
+        selected.append(("any", None))
     if len(selected) > 1:
         raise UserError(
             "the options select more than one protocol for the packet",

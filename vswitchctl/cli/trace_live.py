@@ -40,8 +40,10 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
         drops = client.stream("GET", "/trace/live", DroppedPacket, **query.model_dump())
         if json:
             drop_count = _print_documents(drops)
+        elif console().is_terminal:
+            drop_count = _print_rows(drops)
         else:
-            drop_count = _print_rows(drops) if console().is_terminal else _print_lines(drops)
+            drop_count = _print_lines(drops)
     if drop_count:
         raise typer.Exit(EXIT_BLOCKED)
     if not json:
@@ -50,14 +52,16 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
 
 def _print_documents(found: Iterator[DroppedPacket]) -> int:
     count = 0
-    for count, view in enumerate(found, 1):  # noqa: B007
+    for view in found:
+        count += 1
         print_record(view)
     return count
 
 
 def _print_lines(found: Iterator[DroppedPacket]) -> int:
     count = 0
-    for count, view in enumerate(found, 1):  # noqa: B007
+    for view in found:
+        count += 1
         print_text(view.sentence)
         bridge = view.bridge + _on_host(view)
         print_text(

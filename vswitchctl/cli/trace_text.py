@@ -66,27 +66,18 @@ def print_flows(view: TraceView) -> None:
 def _print_path(title: str, way: Way) -> None:
     """Print the flows that a traced packet matches. Omit catch-all flows that only go to the next table."""
     print_lines(("", f"{title}: {way.packet}"))
-    print_table(
-        COLUMNS,
-        (
-            (
-                "►" if number == way.decided else "",
-                hop.bridge,
-                hop.table,
-                hop.words,
-                _format_origin(hop),
-            )
-            for number, hop in enumerate(way.hops)
-            if hop.match or number == way.decided or number == len(way.hops) - 1
-        ),
-    )
+    rows = []
+    for number, hop in enumerate(way.hops):
+        has_decided = number == way.decided
+        is_last = number == len(way.hops) - 1
+        if hop.match or has_decided or is_last:
+            mark = "►" if has_decided else ""
+            rows.append((mark, hop.bridge, hop.table, hop.words, _format_origin(hop)))
+    print_table(COLUMNS, rows)
 
 
 def _format_origin(hop: Hop) -> str:
     """Return the origin of a flow, such as 'web-acl/acls/web rule 3 (web.yaml:31)'."""
-    return " ".join(
-        filter(
-            None,
-            (hop.entity, f"rule {hop.rule}" if hop.rule else "", f"({hop.source})" if hop.source else ""),
-        )
-    )
+    rule = f"rule {hop.rule}" if hop.rule else ""
+    source = f"({hop.source})" if hop.source else ""
+    return " ".join(part for part in (hop.entity, rule, source) if part)

@@ -94,17 +94,16 @@ def verify(
         )
         for protection in view.protections.failed
     ]
-    for line in (
-        *first_lines(list(map(difference_line, view.differences)), MAX_DIFFERENCES, "difference"),
-        *(
-            f"the assertion '{assertion.text}' does not hold: {assertion.reason}; {assertion.remedy}"
-            for assertion in view.assertions
-            if assertion.status != "holds"
-        ),
-        *mirror_lines,
-        *first_lines(list(map(blocked_line, view.blocked)), MAX_DIFFERENCES, "fault"),
-        *first_lines(protection_lines, MAX_DIFFERENCES, "faulty protection"),
-    ):
+    errors = first_lines(list(map(difference_line, view.differences)), MAX_DIFFERENCES, "difference")
+    errors += [
+        f"the assertion '{assertion.text}' does not hold: {assertion.reason}; {assertion.remedy}"
+        for assertion in view.assertions
+        if assertion.status != "holds"
+    ]
+    errors += mirror_lines
+    errors += first_lines(list(map(blocked_line, view.blocked)), MAX_DIFFERENCES, "fault")
+    errors += first_lines(protection_lines, MAX_DIFFERENCES, "faulty protection")
+    for line in errors:
         error_line(line)
     if not view.holds:
         raise typer.Exit(1)
@@ -145,9 +144,7 @@ def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest)
     matrix = ExpectedMatrix(topology)
     # Probes do not support VMs, so probe nothing if --from or --to names a VM.
     # Only the daemon can resolve a VM name such as web/vm1, so do not try to resolve it here.
-    sources, targets = (
-        [] if parse_reference(text or "") else select_endpoints(matrix, text)
-        for text in (request.source, request.to)
-    )
+    sources = [] if parse_reference(request.source or "") else select_endpoints(matrix, request.source)
+    targets = [] if parse_reference(request.to or "") else select_endpoints(matrix, request.to)
     probe, differences = probe_differences(matrix, sources, targets, request.limit)
     return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def probe_differences(
-    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
+    matrix: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
     """Test reachability with real packets, and return a summary and the unexpected results.
 
@@ -39,25 +39,23 @@ def probe_differences(
 
     Raise UserError if the topology has no namespace on this host, or if the caller is not root.
     """
-    topology = implied.topology
-    senders, receivers = (
-        [endpoint for endpoint in endpoints if has_own_namespace(topology.nodes[split_end(endpoint).node])]
-        for endpoints in (sources, targets)
-    )
+    topology = matrix.topology
+    senders = _in_namespaces(topology, sources)
+    receivers = _in_namespaces(topology, targets)
     absent = _namespaces_elsewhere(topology)
     senders = [endpoint for endpoint in senders if split_end(endpoint).node not in absent]
     local = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
-    sample = choose_sample(implied, senders, receivers, limit)
+    sample = choose_sample(matrix, senders, receivers, limit)
     test_cases = [
-        (packet.source, packet.to, implied.traffic[packet.traffic])
+        (packet.source, packet.to, matrix.traffic[packet.traffic])
         for packet in sample.questions
-        if packet.to in local or _is_allowed_ping(implied, packet)
+        if packet.to in local or _is_allowed_ping(matrix, packet)
     ]
     packets = build_probe_requests(topology, test_cases)
-    traffic_index = {traffic: index for index, traffic in enumerate(implied.traffic)}
+    traffic_index = {traffic: index for index, traffic in enumerate(matrix.traffic)}
     expected = {
         probe: [
-            endpoint for endpoint in endpoints if _verdict(implied, probe, endpoint, traffic_index).reaches
+            endpoint for endpoint in endpoints if _verdict(matrix, probe, endpoint, traffic_index).reaches
         ]
         for probe, endpoints in packets.items()
     }
@@ -68,19 +66,23 @@ def probe_differences(
         absent=absent,
     )
     differences = [
-        *_compare_ip_probes(implied, packets, replies, traffic_index),
-        *_compare_frame_probes(implied, senders, sorted(local), absent),
+        *_compare_ip_probes(matrix, packets, replies, traffic_index),
+        *_compare_frame_probes(matrix, senders, sorted(local), absent),
     ]
+    unasked = sorted(set(replies.unasked.values()))
+    if absent:
+        unasked.append(_not_probed(topology, absent))
     view = ProbeView(
         asked=len(packets) - len(replies.unasked),
         answered=len(replies.answered),
         sample=sample.words,
-        unasked=(
-            *sorted(set(replies.unasked.values())),
-            *([_not_probed(topology, absent)] if absent else []),
-        ),
+        unasked=tuple(unasked),
     )
     return view, tuple(differences)
+
+
+def _in_namespaces(topology: Topology, endpoints: Sequence[str]) -> list[str]:
+    return [end for end in endpoints if has_own_namespace(topology.nodes[split_end(end).node])]
 
 
 def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
@@ -115,52 +117,58 @@ def _not_probed(topology: Topology, absent: Collection[str]) -> str:
     )
 
 
-def _is_allowed_ping(implied: ExpectedMatrix, packet: SampledPacket) -> bool:
-    is_ping = implied.traffic[packet.traffic].protocol in (ICMP, ICMPV6)
-    return is_ping and implied.verdicts(packet.source, packet.to)[packet.traffic].reaches
+def _is_allowed_ping(matrix: ExpectedMatrix, packet: SampledPacket) -> bool:
+    is_ping = matrix.traffic[packet.traffic].protocol in (ICMP, ICMPV6)
+    return is_ping and matrix.verdicts(packet.source, packet.to)[packet.traffic].reaches
 
 
-def _verdict(implied: ExpectedMatrix, ask: ProbeRequest, to: str, number: Mapping[Traffic, int]) -> Verdict:
-    return implied.verdicts(ask.source, to)[number[ask.traffic]]
+def _verdict(
+    matrix: ExpectedMatrix, ask: ProbeRequest, to: str, traffic_index: Mapping[Traffic, int]
+) -> Verdict:
+    return matrix.verdicts(ask.source, to)[traffic_index[ask.traffic]]
 
 
 def _compare_ip_probes(
-    implied: ExpectedMatrix,
+    matrix: ExpectedMatrix,
     packets: Mapping[ProbeRequest, Sequence[str]],
     heard: ProbeReplies,
-    number: Mapping[Traffic, int],
+    traffic_index: Mapping[Traffic, int],
 ) -> Iterator[DifferenceView]:
     for probe, endpoints in packets.items():
         responders = heard.answered.get(probe, set())
         if probe in heard.unasked:
             continue
         for endpoint in dict.fromkeys((*endpoints, *sorted(responders))):
-            if implied.endpoints[endpoint].node == implied.endpoints[probe.source].node:
+            if matrix.endpoints[endpoint].node == matrix.endpoints[probe.source].node:
                 continue
-            packet = SampledPacket(probe.source, endpoint, number[probe.traffic])
-            if (endpoint in responders) != implied.verdicts(probe.source, endpoint)[packet.traffic].reaches:
-                others = ", ".join(sorted(responders - {endpoint}))
-                outcome = f"replies come from {others}" if others else "no endpoint replies"
-                yield _build_difference(
-                    implied, packet, f"{endpoint} replies" if endpoint in responders else outcome
-                )
+            packet = SampledPacket(probe.source, endpoint, traffic_index[probe.traffic])
+            should_reply = matrix.verdicts(probe.source, endpoint)[packet.traffic].reaches
+            has_replied = endpoint in responders
+            if has_replied == should_reply:
+                continue
+            if has_replied:
+                outcome = f"{endpoint} replies"
+            elif responders:
+                outcome = f"replies come from {', '.join(sorted(responders))}"
+            else:
+                outcome = "no endpoint replies"
+            yield _build_difference(matrix, packet, outcome)
 
 
 def _compare_frame_probes(
-    implied: ExpectedMatrix, asking: Sequence[str], asked: Sequence[str], absent: Collection[str]
+    matrix: ExpectedMatrix, senders: Sequence[str], receivers: Sequence[str], absent: Collection[str]
 ) -> Iterator[DifferenceView]:
-    frame = len(implied.traffic) - 1
-    pairs: dict[Pair, bool] = {
-        (a, b): implied.verdicts(a, b)[frame].reaches
-        for a in asking
-        for b in asked
-        if implied.endpoints[a].node != implied.endpoints[b].node
-    }
+    frame = len(matrix.traffic) - 1  # The last kind of traffic is a frame that is not IP.
+    pairs: dict[Pair, bool] = {}
+    for sender in senders:
+        for receiver in receivers:
+            if matrix.endpoints[sender].node != matrix.endpoints[receiver].node:
+                pairs[sender, receiver] = matrix.verdicts(sender, receiver)[frame].reaches
 
     def complete(seen: Observations) -> bool:
         return all(pair in seen.heard for pair, reaches in pairs.items() if reaches)
 
-    received = observe(implied.topology, complete, absent=absent).heard
+    received = observe(matrix.topology, complete, absent=absent).heard
     for pair, reaches in pairs.items():
         if (pair in received) != reaches:
             outcome = (
@@ -168,17 +176,17 @@ def _compare_frame_probes(
                 if pair in received
                 else f"endpoint {pair[1]} did not receive the frame"
             )
-            yield _build_difference(implied, SampledPacket(*pair, frame), outcome)
+            yield _build_difference(matrix, SampledPacket(*pair, frame), outcome)
 
 
-def _build_difference(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
-    verdict = implied.verdicts(question.source, question.to)[question.traffic]
-    source = implied.endpoints[question.source]
-    to = implied.endpoints[question.to]
+def _build_difference(matrix: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
+    verdict = matrix.verdicts(question.source, question.to)[question.traffic]
+    source = matrix.endpoints[question.source]
+    to = matrix.endpoints[question.to]
     return DifferenceView(
         source=question.source,
         to=question.to,
-        traffic=implied.traffic[question.traffic].text,
+        traffic=matrix.traffic[question.traffic].text,
         expected=verdict.reaches,
         reason=explain_verdict(verdict, source, to),
         shown_by="packets",

@@ -10,6 +10,7 @@ from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
 from vswitchctl.diagnostics.verification.verdicts import Why
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
 
@@ -147,13 +148,17 @@ def _cell_symbol(
     if any((a, b) in wrong for a in row.ends for b in column.ends):
         return DIFFERS
     cell = cells.get((row.group, column.group))
-    nodes = {end.partition(":")[0] for end in row.ends | column.ends}
+    nodes = {split_end(end).node for end in row.ends | column.ends}
     if len(nodes) == 1:
         return SELF
     if cell is None:
         return NONE
     reaches = [cell.reaches[number] for number in _relevant_traffic(view, cell)]
-    return ALL if reaches and all(reaches) else SOME if any(reaches) or _by_other_ways(view, cell) else NONE
+    if reaches and all(reaches):
+        return ALL
+    if any(reaches) or _by_other_ways(view, cell):
+        return SOME
+    return NONE
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
@@ -189,10 +194,12 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
         others = _by_other_ways(view, cell)
-        if not stopped or not (passing or others or any(cell.why[number] in BY_RULES for number in stopped)):
+        is_stopped_by_acl = any(cell.why[number] in BY_RULES for number in stopped)
+        if not stopped or not (passing or others or is_stopped_by_acl):
             continue
-        a, b = (_group_label(view.groups[number].members) for number in (cell.source, cell.to))
-        yield f"{a} → {b}: {_format_traffic(view.traffic, [*passing, *others]) or 'nothing'}"
+        source = _group_label(view.groups[cell.source].members)
+        to = _group_label(view.groups[cell.to].members)
+        yield f"{source} → {to}: {_format_traffic(view.traffic, [*passing, *others]) or 'nothing'}"
         reasons: dict[str, list[int]] = {}
         for number in stopped:
             line = f" ({cell.sources[number]})" if cell.sources[number] else ""
@@ -209,8 +216,10 @@ def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> s
     parts = []
     for way in Way:
         versions: dict[str, list[int]] = {}
-        for kind in (traffic[number] for number in numbers if traffic[number].way == way):
-            versions.setdefault(kind.name, []).append(kind.version)
+        for number in numbers:
+            kind = traffic[number]
+            if kind.way == way:
+                versions.setdefault(kind.name, []).append(kind.version)
         totals = Counter(kind.name for kind in traffic if kind.way == way)
         names = ", ".join(
             name if len(present) == totals[name] else f"{name} (IPv{present[0]})"
@@ -226,15 +235,15 @@ def _print_lines(lines: Iterable[str]) -> None:
         print_text(line)
 
 
-def difference_line(one: DifferenceView) -> str:
+def difference_line(difference: DifferenceView) -> str:
     """Return one line that compares what should happen to a packet with what actually happened."""
-    pair = f"{one.source} → {one.to}, {one.traffic}"
-    reason = f"{one.reason}, {one.line}" if one.line else one.reason
-    if one.expected:
+    pair = f"{difference.source} → {difference.to}, {difference.traffic}"
+    reason = f"{difference.reason}, {difference.line}" if difference.line else difference.reason
+    if difference.expected:
         expected = f"according to the topology, the packet reaches the destination ({reason})"
     else:
         expected = f"according to the topology, the packet does not reach the destination ({reason})"
-    observed = ": ".join(filter(None, (one.found, _flow_text(one))))
+    observed = ": ".join(filter(None, (difference.found, _flow_text(difference))))
     return f"{pair}: {expected}; {observed}"
 
 
@@ -252,16 +261,16 @@ def blocked_line(blocked: BlockedView) -> str:
     return " ".join(sentences).rstrip()
 
 
-def _flow_text(one: DifferenceView) -> str:
-    hop = one.decided
+def _flow_text(difference: DifferenceView) -> str:
+    hop = difference.decided
     if hop is None:
         return ""
     if hop.priority is None:
         return f"no flow matches in table {hop.table} of bridge {hop.bridge}"
     rule = f" rule {hop.rule}" if hop.rule else ""
-    owner = (
-        f"{hop.entity}{rule}{f' ({hop.source})' if hop.source else ''}" if hop.entity else hop.cookie or "0x0"
-    )
+    source = f" ({hop.source})" if hop.source else ""
+    cookie = hop.cookie or "0x0"
+    owner = f"{hop.entity}{rule}{source}" if hop.entity else cookie
     flow = ",".join(filter(None, (f"table={hop.table}", f"priority={hop.priority}", hop.match)))
     return f"flow {flow} on bridge {hop.bridge} belongs to {owner}"
 
@@ -295,47 +304,47 @@ def _mirror_line(result: IsolationView) -> str:
     return f"tenant {result.other} can read traffic of tenant {result.tenant}: {'; '.join(result.mirrors)}"
 
 
-def isolation_line(one: IsolationView) -> str:
+def isolation_line(result: IsolationView) -> str:
     """Return a line that says whether one tenant is isolated from another tenant."""
-    if one.status == "false" and one.counterexample is not None:
-        bridges = " → ".join(f"{hop.bridge} {hop.table}" for hop in one.counterexample.hops)
+    if result.status == "false" and result.counterexample is not None:
+        bridges = " → ".join(f"{hop.bridge} {hop.table}" for hop in result.counterexample.hops)
         return (
-            f"tenant {one.tenant} is NOT isolated from tenant {one.other}, because "
-            f"{one.counterexample.sentence}. Example packet: {one.counterexample.packet}. Path of the "
+            f"tenant {result.tenant} is NOT isolated from tenant {result.other}, because "
+            f"{result.counterexample.sentence}. Example packet: {result.counterexample.packet}. Path of the "
             f"packet: {bridges}"
         )
-    if one.status == "declared":
-        routers = ", ".join(one.routers) + (f" ({one.line})" if one.line else "")
-        noun = "router" if len(one.routers) == 1 else "routers"
-        routed = f"tenants {one.tenant} and {one.other} are connected by {noun} {routers}"
-        mirrored = _mirror_line(one)
-        return "; ".join(text for text, causes in ((routed, one.routers), (mirrored, one.mirrors)) if causes)
-    if one.status == "unproven":
-        return _unproven_line(one)
+    if result.status == "declared":
+        routers = ", ".join(result.routers) + (f" ({result.line})" if result.line else "")
+        noun = "router" if len(result.routers) == 1 else "routers"
+        clauses = []
+        if result.routers:
+            clauses.append(f"tenants {result.tenant} and {result.other} are connected by {noun} {routers}")
+        if result.mirrors:
+            clauses.append(_mirror_line(result))
+        return "; ".join(clauses)
+    if result.status == "unproven":
+        return _unproven_line(result)
     return (
-        f"tenant isolation holds: no packet of tenant {one.tenant} reaches tenant {one.other} (traced "
-        f"packets: {one.traces}, tested endpoint pairs: {one.pairs})"
+        f"tenant isolation holds: no packet of tenant {result.tenant} reaches tenant {result.other} (traced "
+        f"packets: {result.traces}, tested endpoint pairs: {result.pairs})"
     )
 
 
-def _unproven_line(one: IsolationView) -> str:
-    if one.exposed:
+def _unproven_line(result: IsolationView) -> str:
+    tenant = result.tenant
+    other = result.other
+    unproven = f"cannot prove that tenant {tenant} is isolated from tenant {other}"
+    if result.exposed:
+        return f"{unproven}, because packets can bypass the switch"
+    if result.reason:
+        return f"the isolation of tenant {tenant} from tenant {other} is not proven: {result.reason}"
+    if result.lost:
         return (
-            f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because packets "
-            "can bypass the switch"
-        )
-    if one.reason:
-        return f"the isolation of tenant {one.tenant} from tenant {one.other} is not proven: {one.reason}"
-    if one.lost:
-        return (
-            f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}. Some traces are "
+            f"{unproven}. Some traces are "
             "incomplete, because the packets go to hosts that cannot be queried (incomplete traces: "
-            f"{one.lost} of {one.traces}). The completed traces did not reach tenant {one.other}"
+            f"{result.lost} of {result.traces}). The completed traces did not reach tenant {other}"
         )
-    return (
-        f"cannot prove that tenant {one.tenant} is isolated from tenant {one.other}, because no packet "
-        f"of tenant {one.tenant} could be traced"
-    )
+    return f"{unproven}, because no packet of tenant {tenant} could be traced"
 
 
 def protections_line(protections: ProtectionsView) -> str:
@@ -370,9 +379,8 @@ def summary(view: VerifyView) -> str:
     elif proof.beyond:
         verdict = f"{counted(proof.beyond, 'packet')} could not be traced on other hosts"
     elif view.blocked:
-        verdict = (
-            f"faults block {counted(len({pair for fault in view.blocked for pair in fault.pairs}), 'pair')}"
-        )
+        blocked_pairs = {pair for fault in view.blocked for pair in fault.pairs}
+        verdict = f"faults block {counted(len(blocked_pairs), 'pair')}"
     elif view.unknowns:
         verdict = "the checked packets match the topology, but the others are not proven"
     else:

@@ -72,14 +72,14 @@ class ArrivedVms:
     host: str
     loop: LoopHandle
     peers: Peers
-    _behind: dict[_Key, _LearnedMacs] = field(default_factory=dict)
-    _known: set[_Key] | None = None
+    _learned_macs: dict[_Key, _LearnedMacs] = field(default_factory=dict)
+    _announced: set[_Key] | None = None
     _copies: frozenset[Arrival] = frozenset()
 
     @property
     def waiting(self) -> bool:
         """Return whether this host must keep polling a source host for an incoming VM's MAC addresses."""
-        return bool(self._behind)
+        return bool(self._learned_macs)
 
     def announce_new(self, guests: Iterable[Guest], intent: Intent) -> Mapping[_Key, int]:
         """Send RARP announcements for the VMs that have just migrated to this host.
@@ -88,35 +88,35 @@ class ArrivedVms:
         """
         guests = tuple(guests)
         announced = {}
-        if self._known is None:  # At startup, send RARP frames only for VMs that have migrated.
-            self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
+        if self._announced is None:  # At startup, send RARP frames only for VMs that have migrated.
+            self._announced = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:
             stored = intent.get(guest.topology)
             key = _key(guest)
             if guest.at != self.host:
-                self._known.discard(key)
+                self._announced.discard(key)
                 # A running VM without a port was restarted here, and its previous host may be dead.
-                if stored is not None and (
-                    guest.state is GuestState.COMING or (guest.state is GuestState.RUNNING and guest.ported)
-                ):
+                is_running_with_port = guest.state is GuestState.RUNNING and guest.ported
+                if stored is not None and (guest.state is GuestState.COMING or is_running_with_port):
                     self._fetch_learned_macs(guest, stored)
                 else:
-                    self._behind.pop(key, None)
-            elif stored and guest.ported and guest.state in ANNOUNCED_STATES and key not in self._known:
-                self._known.add(key)
+                    self._learned_macs.pop(key, None)
+            elif stored and guest.ported and guest.state in ANNOUNCED_STATES and key not in self._announced:
+                self._announced.add(key)
                 announced[key] = self._announce(guest, stored)
         self._override_copies(guests, intent)
         return announced
 
     def _override_copies(self, guests: Iterable[Guest], intent: Intent) -> None:
         """Announce a VM again after another host has unplugged a copy, which may have attracted traffic."""
-        copies = {
-            arrival: guest
-            for guest in guests
-            for arrival in guest.arrivals
-            if arrival.running and not arrival.ported and guest.at == self.host != arrival.host
-            if guest.state is GuestState.RUNNING and guest.topology in intent
-        }
+        copies = {}
+        for guest in guests:
+            for arrival in guest.arrivals:
+                is_unplugged_copy = arrival.running and not arrival.ported and arrival.host != self.host
+                if not is_unplugged_copy or guest.at != self.host:
+                    continue
+                if guest.state is GuestState.RUNNING and guest.topology in intent:
+                    copies[arrival] = guest
         new_copies = copies.keys() - self._copies
         if new_copies:
             for arrival in new_copies:
@@ -127,7 +127,7 @@ class ArrivedVms:
     def _fetch_learned_macs(self, guest: Guest, stored: Stored) -> None:
         """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""
         learn_limits = {end: learn_limit(stored.topology, end) for end in _vm_interfaces(guest, stored)}
-        cached = self._behind.get(_key(guest))
+        cached = self._learned_macs.get(_key(guest))
         now = time.monotonic()
         if not any(learn_limits.values()) or (cached is not None and now - cached.read < REFRESH_INTERVAL):
             return
@@ -149,7 +149,7 @@ class ArrivedVms:
             end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:limit]
             for end, limit in learn_limits.items()
         }
-        self._behind[_key(guest)] = _LearnedMacs(macs, now)
+        self._learned_macs[_key(guest)] = _LearnedMacs(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
         """Send a RARP frame for each MAC address of a migrated VM, whether configured or learned.
@@ -157,7 +157,7 @@ class ArrivedVms:
         Return the number of learned addresses. There is no need to wait for the VM to resume, because its
         ports already accept frames.
         """
-        learned_macs = self._behind.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
+        learned_macs = self._learned_macs.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
         announce_now(self.loop, self._build_frames(guest, stored, learned_macs))
         return sum(map(len, learned_macs.values()))
 

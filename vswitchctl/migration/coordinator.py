@@ -59,12 +59,12 @@ class MigrationCoordinator(Watcher):
     arriving: ConnectionReceiver
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
-    _machines: VmStateReader = field(init=False)
+    _vm_states: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
     def __post_init__(self) -> None:
-        self._machines = VmStateReader(self.host)
-        self._worker = Worker("checks of migrating VMs", self._look)
+        self._vm_states = VmStateReader(self.host)
+        self._worker = Worker("checks of migrating VMs", self._evaluate_or_reset)
 
     def start(self) -> None:
         self.arriving.start(self.wake)
@@ -102,11 +102,11 @@ class MigrationCoordinator(Watcher):
         self._worker.close()
         self.arriving.close()
 
-    def _look(self) -> float | None:
+    def _evaluate_or_reset(self) -> float | None:
         try:
             return self._evaluate()
         except Exception:
-            self._machines.forget_changes()
+            self._vm_states.forget_changes()
             raise
 
     def _evaluate(self) -> float | None:
@@ -125,7 +125,8 @@ class MigrationCoordinator(Watcher):
         reports = desired_reports(self.host, guests)
         self.arriving.expect(guests, reports.arrivals)
         self.migrations.announced(self.arrived_vms.announce_new(guests, self.store.read()))
-        if guests or any(move.host == self.host for rows in (moves, arrivals) for move in rows):
+        reporting_hosts = {move.host for move in moves} | {arrival.host for arrival in arrivals}
+        if guests or self.host in reporting_hosts:
             self.store.report_guests(reports.moves, reports.arrivals)
         with self._handed:
             for key in sent.keys() & self._sent.keys():
@@ -142,7 +143,7 @@ class MigrationCoordinator(Watcher):
 
     def _predict(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> None:
         """Ask the reconcile loop to compile in advance the flows needed after the running migrations."""
-        guests = self._machines.migrating(moves, arrivals)
+        guests = self._vm_states.migrating(moves, arrivals)
         predicted = self.store.predict(expected_moves(guests)[:MAX_PREDICTIONS])
         self.loop.submit(PREDICTED_TOPOLOGIES, SameObjects(predicted))
 
@@ -153,7 +154,7 @@ class MigrationCoordinator(Watcher):
         ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
         documents = self.store.documents()
         desired = last_pass.desired.ovs.ports
-        return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
+        return self._vm_states.guests(documents, observed, desired, ports, moves, arrivals, coming)
 
     def _ask_incoming(self, guests: Collection[Guest]) -> None:
         """Ask libvirt whether the VMs that are starting on this host are incoming migrations.
@@ -165,7 +166,9 @@ class MigrationCoordinator(Watcher):
             return
         starting = {domain.name: domain for domain in self.loop.domains.read().domains if domain.starting}
         starting |= {domain.uuid: domain for domain in starting.values()}
-        for guest in guests if starting else ():
+        if not starting:
+            return
+        for guest in guests:
             if guest.at != self.host and guest.domain in starting:
                 self.loop.domains.ask_incoming(starting[guest.domain])
 

@@ -22,15 +22,15 @@ libvirt reports the downtime shortly after a live migration, and never for a VM 
 class _OutgoingMigration:
     """The progress of a migration away from this host, with times from time.monotonic().
 
-    - `ran` is when the VM was last seen running on this host.
-    - `still` is when the VM was paused, or when this host noticed that the VM had left.
+    - `last_running` is when the VM was last seen running on this host.
+    - `paused_at` is when the VM was paused, or when this host noticed that the VM had left.
     - `move` is the handover that this host writes, and `handover` is the UUID of its row.
     - `handed` is when the VM was handed over to the destination host.
     - `cleared` is when the VM and its ports were gone from this host.
     """
 
-    still: float
-    ran: float
+    paused_at: float
+    last_running: float
     move: Move | None = None
     handover: str = ""
     handed: float = 0.0
@@ -58,7 +58,7 @@ class OutgoingMigrations:
         self._host = host
         self._handover = handover
         self._paused = paused
-        self._ways: dict[tuple[str, str], _OutgoingMigration] = {}
+        self._migrations: dict[tuple[str, str], _OutgoingMigration] = {}
         self._last_seen_running: dict[tuple[str, str], float] = {}
         self._awaiting_downtime: list[_OutgoingMigration] = []
 
@@ -82,12 +82,12 @@ class OutgoingMigrations:
             if guest.state is GuestState.RUNNING:
                 self._last_seen_running[key] = now
             if guest.state is GuestState.LEAVING or move is not None:
-                ran = self._last_seen_running.get(key, now)
-                migration = self._ways.setdefault(key, _OutgoingMigration(now, ran))
+                last_running = self._last_seen_running.get(key, now)
+                migration = self._migrations.setdefault(key, _OutgoingMigration(now, last_running))
                 migration.move = move
                 migration.handover = ""
             else:
-                self._ways.pop(key, None)
+                self._migrations.pop(key, None)
 
     def update(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
         """Record the finished and aborted outgoing migrations, and return whether a record was added.
@@ -101,14 +101,14 @@ class OutgoingMigrations:
         own_moves = set(moves)
         for guest in guests:
             key = guest.topology, guest.node
-            migration = self._ways.get(key)
+            migration = self._migrations.get(key)
             if migration is None:
                 continue
             if not migration.handover and migration.move is not None and migration.move in own_moves:
                 migration.handover = self._handover(migration.move)
                 migration.handed = now
             if guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
-                del self._ways[key]
+                del self._migrations[key]
                 self._last_seen_running.pop(key, None)
                 if migration.handover:
                     migration.cleared = now
@@ -125,10 +125,10 @@ class OutgoingMigrations:
         Return False without recording anything if this host is still waiting for libvirt to report the VM's
         downtime.
         """
-        downtime_ms = self._paused(migration.domain, migration.ran) if migration.domain else 0
+        downtime_ms = self._paused(migration.domain, migration.last_running) if migration.domain else 0
         if downtime_ms is None and now < migration.cleared + MEASURED_SECONDS:
             return False
-        handover_ms = round((migration.handed - migration.still) * 1000)
+        handover_ms = round((migration.handed - migration.paused_at) * 1000)
         cleanup_ms = round((migration.cleared - migration.handed) * 1000)
         departure = Departure(
             time.time_ns() // 10**6, migration.handover, handover_ms, cleanup_ms, downtime_ms or 0

@@ -43,7 +43,8 @@ class Evacuation:
         self._destinations = goals
         self._request = request
         self._stopping = threading.Event()
-        self._told: Queue[EvacuationProgress | None] = Queue()
+        self._progress: Queue[EvacuationProgress | None] = Queue()
+        """The progress of all migrations. Each migration adds None when it has ended."""
 
     def stop(self) -> None:
         """Abort the running migrations, and start no further migrations. This method does not block."""
@@ -59,10 +60,10 @@ class Evacuation:
         with ThreadPoolExecutor(self._request.parallel, "evacuation") as threads:
             futures = [threads.submit(self._move, guest, to) for guest, to in self._destinations.items()]
             for future in futures:
-                future.add_done_callback(lambda _: self._told.put(None))
+                future.add_done_callback(lambda _: self._progress.put(None))
             try:
                 for _ in futures:
-                    yield from iter(self._told.get, None)
+                    yield from iter(self._progress.get, None)
             finally:
                 self.stop()
         for future in futures:
@@ -71,21 +72,16 @@ class Evacuation:
     def _move(self, guest: str, to: str) -> None:
         try:
             if not to:
-                self._report_progress(
-                    guest, to, MigrationProgress(phase="failed", error=NO_DESTINATION_MESSAGE)
-                )
+                self._report_failure(guest, to, NO_DESTINATION_MESSAGE)
             elif self._stopping.is_set():
-                self._report_progress(
-                    guest,
-                    to,
-                    MigrationProgress(
-                        phase="failed", error="the evacuation was aborted before this migration started"
-                    ),
-                )
+                self._report_failure(guest, to, "the evacuation was aborted before this migration started")
             else:
                 self._follow(guest, to)
         except VswitchctlError as error:
-            self._report_progress(guest, to, MigrationProgress(phase="failed", error=str(error)))
+            self._report_failure(guest, to, str(error))
+
+    def _report_failure(self, guest: str, to: str, reason: str) -> None:
+        self._report_progress(guest, to, MigrationProgress(phase="failed", error=reason))
 
     def _follow(self, guest: str, to: str) -> None:
         request = MigrationRequest(to=to, **self._request.way())
@@ -96,4 +92,4 @@ class Evacuation:
                 self._abort(guest)
 
     def _report_progress(self, guest: str, to: str, step: MigrationProgress) -> None:
-        self._told.put(EvacuationProgress(guest=guest, to=to, **dict(step)))
+        self._progress.put(EvacuationProgress(guest=guest, to=to, **dict(step)))

@@ -42,7 +42,8 @@ def check_forwarded_uris(request: MigrationRequest) -> None:
     Other URIs can make libvirt run a program (`command=`) or write to a local socket.
     """
     has_plain_uri = request.uri is None or _NETWORK_URI.fullmatch(request.uri)
-    if not has_plain_uri or not (request.transfer is None or request.transfer.startswith("tcp:")):
+    has_plain_transfer = request.transfer is None or request.transfer.startswith("tcp:")
+    if not (has_plain_uri and has_plain_transfer):
         raise Forbidden(
             "a migration that is started on another host accepts only URIs such as qemu+tls://HOST/system "
             "and tcp://HOST, without parameters",

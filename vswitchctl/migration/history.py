@@ -135,7 +135,7 @@ class MigrationHistory:
         self._instruments = instruments
         self._departures = OutgoingMigrations(host, store.handover, paused)
         self._cached_records: dict[str, MigrationView] | None = None
-        self._ways: dict[tuple[str, str], _IncomingMigration] = {}
+        self._incoming: dict[tuple[str, str], _IncomingMigration] = {}
         self._handover_numbers: dict[tuple[str, str], int] | None = None
 
     def begin(self, guests: Collection[Guest]) -> None:
@@ -144,24 +144,24 @@ class MigrationHistory:
         Call this method before this host reacts to the new VM states. The first call reads the database, and
         may raise Unreachable.
         """
-        self._known()
+        self._records()
         self._departures.begin(guests)
         former_numbers = self._handover_numbers
         self._handover_numbers = {}
         for guest in guests:
             key = (guest.topology, guest.node)
             move = find_last_handover(guest)
-            migration = self._ways.get(key)
+            migration = self._incoming.get(key)
             number = 0 if move is None else move.number
             self._handover_numbers[key] = number
             # A network namespace moves here without warning, so detect its migration after the fact.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
-            if (is_new_handover or is_migrating_to(guest, self._host)) and (
-                migration is None or not migration.record.open
-            ):
-                migration = self._ways[key] = self._open_migration(guest, move)
+            is_tracked = migration is not None and migration.record.open
+            if not is_tracked and (is_new_handover or is_migrating_to(guest, self._host)):
+                migration = self._open_migration(guest, move)
+                self._incoming[key] = migration
             if migration is None or not migration.record.open:
                 continue
             migration.record = with_reached_steps(migration.record, guest, _elapsed_ms(migration))
@@ -175,8 +175,8 @@ class MigrationHistory:
 
         The first call reads the database, and may raise Unreachable.
         """
-        self._known()
-        return {key for key, migration in self._ways.items() if migration.record.open}
+        self._records()
+        return {key for key, migration in self._incoming.items() if migration.record.open}
 
     def announced(self, guests: Mapping[tuple[str, str], int]) -> None:
         """Record that this host has sent RARP frames for VMs that migrated here.
@@ -184,14 +184,14 @@ class MigrationHistory:
         `guests` maps each VM to the number of dynamically learned MAC addresses in those frames.
         """
         for key, macs in guests.items():
-            migration = self._ways.get(key)
+            migration = self._incoming.get(key)
             if migration is not None and migration.record.open:
                 record = migration.record.model_copy(update={"macs": macs})
                 migration.record = with_step(record, Step.ANNOUNCED, _elapsed_ms(migration))
 
     def took(self, transfer: Transfer) -> None:
         """Update a migration's counts of copied and lost connections after a conntrack transfer."""
-        migration = self._ways.get(transfer.guest)
+        migration = self._incoming.get(transfer.guest)
         if migration is None:
             return
         if transfer.whole:
@@ -200,9 +200,8 @@ class MigrationHistory:
         zone.connections.difference_update(gone[:3] for gone in transfer.put.ended)
         zone.connections.update(new[:3] for new in transfer.put.connections)
         zone.connections.difference_update(lost[:3] for lost in transfer.lost)
-        zone.left.update(
-            {**transfer.why, DEFAULT_LOSS_REASON: len(transfer.lost) - sum(transfer.why.values())}
-        )
+        unexplained = len(transfer.lost) - sum(transfer.why.values())
+        zone.left.update({**transfer.why, DEFAULT_LOSS_REASON: unexplained})
         zone.left.update(transfer.put.left)
         migration.transfers.append(transfer)
 
@@ -219,14 +218,14 @@ class MigrationHistory:
         - `expected` lists the VMs whose conntrack entries are still being copied.
         - `flows` is a function that counts the OpenFlow flows of a VM's ports.
         """
-        records = self._known()
+        records = self._records()
         guest_of_key = {(guest.topology, guest.node): guest for guest in guests}
         needs_write = self._departures.update(guest_of_key.values(), moves)
-        for key, migration in list(self._ways.items()):
+        for key, migration in list(self._incoming.items()):
             former = records.get(migration.record.id)
             if migration.record.open:
                 guest = guest_of_key.get(key)
-                migration.record = self._counted(migration)
+                migration.record = self._with_connection_counts(migration)
                 if guest is None or key not in expected:
                     migration.record = with_outcome(migration.record, guest)
                 if guest is not None and migration.record.outcome is Outcome.FINISHED:
@@ -241,7 +240,7 @@ class MigrationHistory:
             if not migration.record.open:
                 migration.taken = {}
                 if not migration.unrenewed:
-                    del self._ways[key]
+                    del self._incoming[key]
         if needs_write:
             self._write()
 
@@ -259,19 +258,19 @@ class MigrationHistory:
 
     def renewed(self, zones: Collection[int]) -> None:
         """Record that all migrated connections in the given conntrack zones have carried traffic again."""
-        for key, migration in list(self._ways.items()):
+        for key, migration in list(self._incoming.items()):
             if migration.record.open or migration.unrenewed.isdisjoint(zones):
                 continue
             migration.unrenewed.difference_update(zones)
             if not migration.unrenewed:
-                del self._ways[key]
+                del self._incoming[key]
                 self._publish_record(
                     migration.record,
                     with_step(migration.record, Step.CONNECTIONS_RENEWED, _elapsed_ms(migration)),
                 )
                 self._write()
 
-    def _known(self) -> dict[str, MigrationView]:
+    def _records(self) -> dict[str, MigrationView]:
         """Return the records of the incoming migrations, keyed by ID.
 
         The first call loads the records from the database. It also resumes tracking the migrations that were
@@ -287,7 +286,9 @@ class MigrationHistory:
                 if record.open:
                     elapsed = (datetime.now(UTC) - record.began).total_seconds()
                     node = split_entity(record.entity).name
-                    self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - elapsed)
+                    self._incoming[record.topology, node] = _IncomingMigration(
+                        record, time.monotonic() - elapsed
+                    )
         return self._cached_records
 
     def _with_tenant_id(self, record: MigrationView) -> MigrationView:
@@ -312,7 +313,7 @@ class MigrationHistory:
         record = self._with_tenant_id(record)
         return _IncomingMigration(with_step(record, Step.COMING, 0), time.monotonic())
 
-    def _counted(self, migration: _IncomingMigration) -> MigrationView:
+    def _with_connection_counts(self, migration: _IncomingMigration) -> MigrationView:
         """Return the migration's record, updated with the latest results of copying conntrack entries."""
         if not migration.transfers:
             return migration.record
@@ -333,14 +334,15 @@ class MigrationHistory:
         return record
 
     def _publish_record(self, former: MigrationView | None, record: MigrationView) -> None:
-        self._known()[record.id] = record
+        self._records()[record.id] = record
         self._journal.record_all(migration_events(former, record))
         if not record.open and (former is None or former.open):
             self._instruments.migration(record)
 
     def _write(self) -> None:
-        records = self._known()
-        for old in [record.id for record in records.values() if not record.open][:-MAX_RECORDS]:
+        records = self._records()
+        ended = [record.id for record in records.values() if not record.open]
+        for old in ended[:-MAX_RECORDS]:
             del records[old]
         self._departures.kept = self._departures.kept[-MAX_RECORDS:]
         self._store_records(tuple(records.values()), self._departures.kept)
@@ -352,11 +354,9 @@ def _elapsed_ms(migration: _IncomingMigration) -> int:
 
 def count_port_flows(topology: Topology, node: str, tables: Iterable[PartedTable]) -> int:
     """Count the OpenFlow flows that belong to the ports of a node."""
-    links = links_of(topology, node)
-    entities = (
-        name
-        for end, _, link in links
-        for name in (Section.INTERFACES.id(end), Section.LINKS.id(link_name(link)))
-    )
+    entities = []
+    for end, _, link in links_of(topology, node):
+        entities.append(Section.INTERFACES.id(end))
+        entities.append(Section.LINKS.id(link_name(link)))
     owners = {beginning(Owner(topology.name, entity)) for entity in entities}
     return sum(table.owned(owners) for table in tables)

@@ -111,14 +111,16 @@ class ConnectionReceiver:
     _guests: Collection[Guest] = ()
     _coming: dict[_Key, _IncomingInterface] = field(default_factory=dict)
     _seen: Set[Move] = frozenset()
-    _took: list[Transfer] = field(default_factory=list)
+    _transfers: list[Transfer] = field(default_factory=list)
     _renewed: set[int] = field(default_factory=set)
-    _news: bool = False
+    _has_results: bool = False
     _began: float = field(default_factory=time.monotonic)
     _worker: Worker = field(init=False)
 
     def __post_init__(self) -> None:
-        self._worker = Worker("copy the conntrack entries of VMs that migrate to this host", self._look)
+        self._worker = Worker(
+            "copy the conntrack entries of VMs that migrate to this host", self._run_transfers
+        )
 
     def start(self, done: Callable[[], None]) -> None:
         self._done = done
@@ -167,7 +169,10 @@ class ConnectionReceiver:
     def tell(self, migrations: MigrationHistory) -> None:
         """Record the results of the latest conntrack transfers in the migration history."""
         with self._lock:
-            (transfers, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
+            transfers = self._transfers
+            renewed = self._renewed
+            self._transfers = []
+            self._renewed = set()
         for transfer in transfers:
             migrations.took(transfer)
         migrations.renewed(renewed)
@@ -178,7 +183,7 @@ class ConnectionReceiver:
     def _transferred_zones(self) -> frozenset[int]:
         return self.loop.snapshot().fact(TRANSFERRED_ZONES)
 
-    def _look(self) -> float | None:
+    def _run_transfers(self) -> float | None:
         """Run the connection transfers that are due, and clean up after the finished transfers.
 
         Return the seconds until the next run, or None if there is no more work.
@@ -188,8 +193,8 @@ class ConnectionReceiver:
             self._release_renewed_zones()
         finally:
             with self._lock:
-                has_results = self._news
-                self._news = False
+                has_results = self._has_results
+                self._has_results = False
             if has_results:
                 self._done()
         if not all_replied:
@@ -206,7 +211,9 @@ class ConnectionReceiver:
         intent = self.read()
         expected = self.expected()
         all_replied = True
-        for guest in (vm for vm in guests if (vm.topology, vm.node) in expected):
+        for guest in guests:
+            if (guest.topology, guest.node) not in expected:
+                continue
             for holder, zone in _zones(intent.get(guest.topology), guest.node):
                 key = guest.topology, holder.interface
                 interface = self._coming.get(key)
@@ -229,7 +236,7 @@ class ConnectionReceiver:
                         self._flush_zone(interface, zone)
                     with self._lock:
                         del self._coming[key]
-                        self._news = True
+                        self._has_results = True
         return all_replied
 
     def _has_zone(self, interface: _IncomingInterface) -> bool:
@@ -264,8 +271,8 @@ class ConnectionReceiver:
             return False
         if transfer is not None:
             with self._lock:
-                self._took.append(transfer)
-                self._news = True
+                self._transfers.append(transfer)
+                self._has_results = True
             LOG.info(
                 "transferred %d connections of interface '%s' from host %s, and failed to transfer %d "
                 "connections",
@@ -306,7 +313,8 @@ class ConnectionReceiver:
         missing_connections = (
             find_missing_connections(changes.connections, table.read(zone)) if changes.connections else ()
         )
-        interface.reading, interface.read = reading.reading, time.monotonic()
+        interface.reading = reading.reading
+        interface.read = time.monotonic()
         return Transfer(
             (interface.owner.topology, split_end(interface.end).node), zone, changes, missing_connections,
             reasons, whole=not reading.since, last=is_local, at=interface.read,
@@ -331,7 +339,7 @@ class ConnectionReceiver:
             self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones - renewed)
             with self._lock:
                 self._renewed |= renewed
-                self._news = True
+                self._has_results = True
 
 
 def _has_timed_out(interface: _IncomingInterface) -> bool:
@@ -349,7 +357,12 @@ def _has_timed_out(interface: _IncomingInterface) -> bool:
 
 def _zones(stored: Stored | None, node: str) -> Iterator[tuple[Holder, int]]:
     """Return (interface, conntrack zone) for each interface of a node that has a conntrack zone."""
-    if stored is not None and isinstance(endpoint := stored.topology.nodes.get(node), EndpointNode):
-        ends = (f"{node}:{name}" for name in endpoint.interfaces)
-        for end in (end for end in ends if end in stored.zones):
+    if stored is None:
+        return
+    endpoint = stored.topology.nodes.get(node)
+    if not isinstance(endpoint, EndpointNode):
+        return
+    for name in endpoint.interfaces:
+        end = f"{node}:{name}"
+        if end in stored.zones:
             yield holder_of(stored.topology, Section.INTERFACES.id(end)), stored.zones[end]

@@ -39,7 +39,10 @@ def migrating_namespaces(
     bases_of = cache(lambda name: find_declared_switches(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
         topology = documents.get(name)
-        if topology is None or not isinstance(namespace := topology.nodes.get(node), Namespace):
+        if topology is None:
+            continue
+        namespace = topology.nodes.get(node)
+        if not isinstance(namespace, Namespace):
             continue
         if not namespace.movable:  # Without a guest, this host deletes its record of the migration.
             continue

@@ -31,37 +31,43 @@ def with_record(
     `names` holds the VM's name and UUID. The callback `aborted` receives the migration ID if the migration is
     aborted.
     """
-    is_recorded = any(
-        isinstance(node, Vm) and node.domain in names
-        for stored in store.read().values()
-        if to in stored.topology.hosts
-        for node in stored.topology.nodes.values()
-    )
+    is_recorded = _is_in_topology_of(store, to, names)
     former_ids = {record.id for record in store.migrations(to)} if is_recorded else set()
 
-    def new(record: MigrationView) -> bool:
+    def is_new(record: MigrationView) -> bool:
         return record.id not in former_ids and record.domain in names
 
-    def ended(record: MigrationView) -> bool:
-        return new(record) and not record.open
+    def has_ended(record: MigrationView) -> bool:
+        return is_new(record) and not record.open
 
-    def whole(record: MigrationView) -> bool:
+    def is_complete(record: MigrationView) -> bool:
         # The source host adds its steps only to a migration in which it has written a handover.
-        return ended(record) and (not record.handover or record.at(Step.SOURCE_CLEARED) is not None)
+        return has_ended(record) and (not record.handover or record.at(Step.SOURCE_CLEARED) is not None)
 
-    def last(step: MigrationProgress) -> MigrationProgress:
-        record = store.wait_migration(to, whole, RECORD_TIMEOUT) or next(
-            filter(ended, store.migrations(to)), None
-        )
+    def add_record(step: MigrationProgress) -> MigrationProgress:
+        record = store.wait_migration(to, is_complete, RECORD_TIMEOUT)
+        if record is None:
+            record = next(filter(has_ended, store.migrations(to)), None)
         paused = step.downtime_ms if record is None or record.paused_ms is None else record.paused_ms
         return step.model_copy(update={"record": record, "downtime_ms": paused})
 
     with closing(steps):
         try:
             for step in steps:
-                yield last(step) if is_recorded and step.phase == "done" else step
+                yield add_record(step) if is_recorded and step.phase == "done" else step
         except (Aborted, GeneratorExit):  # Treat a client that disconnects as an abort.
-            with suppress(Unreachable):
-                for record in filter(new, store.migrations(to) if is_recorded else ()):
-                    aborted(record.id)
+            if is_recorded:
+                with suppress(Unreachable):
+                    for record in filter(is_new, store.migrations(to)):
+                        aborted(record.id)
             raise
+
+
+def _is_in_topology_of(store: Database, host: str, names: Collection[str]) -> bool:
+    """Return whether a topology of the host has a VM with one of these names."""
+    for stored in store.read().values():
+        if host not in stored.topology.hosts:
+            continue
+        if any(isinstance(node, Vm) and node.domain in names for node in stored.topology.nodes.values()):
+            return True
+    return False

@@ -41,12 +41,12 @@ def find_source_host(
 
 
 def _find_in_topologies(intent: Intent, names: Collection[str]) -> set[str]:
-    return {
-        placement(stored.topology).get(name) or stored.home
-        for stored in intent.values()
-        for name, node in stored.topology.nodes.items()
-        if (type(node) is Vm and node.domain in names) or (type(node) is Namespace and name in names)
-    } - {""}
+    hosts = set()
+    for stored in intent.values():
+        for name, node in stored.topology.nodes.items():
+            if (type(node) is Vm and node.domain in names) or (type(node) is Namespace and name in names):
+                hosts.add(placement(stored.topology).get(name) or stored.home)
+    return hosts - {""}
 
 
 def _ask_hosts(peers: Peers, name: str) -> set[str]:

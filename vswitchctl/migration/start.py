@@ -18,6 +18,7 @@ from vswitchctl.migration.evacuate import Evacuation
 from vswitchctl.migration.evacuation_targets import assign_destinations
 from vswitchctl.migration.result import with_record
 from vswitchctl.model.document.placement import HOME, placement
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent
@@ -89,10 +90,8 @@ class MigrationStarter:
         if topology is not None:
             return self._send(topology, domain, request.to)
         domains = self._domains()
-        guest = next(
-            (candidate for candidate in domains.read().domains if domain in (candidate.name, candidate.uuid)),
-            None,
-        )
+        matches = [vm for vm in domains.read().domains if domain in (vm.name, vm.uuid)]
+        guest = matches[0] if matches else None
         if guest is None or not guest.active:
             self._check_movable_from_here(domain)
         if request.to == self._host:
@@ -103,7 +102,8 @@ class MigrationStarter:
         allowed = None if guest is None else self._allowed_destinations(guest)
         if allowed is not None and request.to not in allowed:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
-        uri, transfer = self._migration_uris(request, hosts[request.to].address.rpartition(":")[0])
+        address = split_socket_address(hosts[request.to].address).host
+        uri, transfer = self._migration_uris(request, address)
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
         # A stopped VM gets no migration record, because its ports move only when it starts again.
         if guest is None or not guest.active:
@@ -133,14 +133,15 @@ class MigrationStarter:
 
     def _namespaces(self) -> Mapping[str, Topology]:
         """Map the name of each movable namespace on this host to its topology."""
-        return {
-            name: stored.topology
-            for stored in self._read().values()
-            for name, host in placement(stored.topology).items()
-            if host == self._host and stored.topology.hosts
-            for node in (stored.topology.nodes[name],)
-            if isinstance(node, Namespace) and node.movable
-        }
+        namespaces = {}
+        for stored in self._read().values():
+            topology = stored.topology
+            for name, host in placement(topology).items():
+                if host == self._host and topology.hosts:
+                    node = topology.nodes[name]
+                    if isinstance(node, Namespace) and node.movable:
+                        namespaces[name] = topology
+        return namespaces
 
     def _send(self, topology: Topology, node: str, to: str) -> Generator[MigrationProgress]:
         """Move the network configuration of a namespace to another host.
@@ -155,9 +156,10 @@ class MigrationStarter:
         if to not in find_destination_hosts(topology, node):
             raise _no_bridge_error(to, node, find_destination_hosts(topology, node) - {self._host})
         for name, stored in self._store.read().items():
-            if name != topology.name and (to, f"netns:{node}") in {
-                claim[:2] for claim in claims(stored.topology)
-            }:
+            if name == topology.name:
+                continue
+            claimed = {claim[:2] for claim in claims(stored.topology)}
+            if (to, f"netns:{node}") in claimed:
                 raise Conflict(
                     f"topology '{name}' already has a namespace named '{node}' on host '{to}'",
                     "rename one of the two namespaces",
@@ -211,12 +213,11 @@ class MigrationStarter:
 
         Return None if the domain is in no topology, and may therefore migrate to any host.
         """
-        allowed = [
-            find_destination_hosts(stored.topology, name)
-            for stored in self._read().values()
-            for name, node in stored.topology.nodes.items()
-            if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid)
-        ]
+        allowed = []
+        for stored in self._read().values():
+            for name, node in stored.topology.nodes.items():
+                if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid):
+                    allowed.append(find_destination_hosts(stored.topology, name))
         return frozenset.intersection(*allowed) if allowed else None
 
     def evacuate(self, request: EvacuationRequest) -> Generator[EvacuationProgress]:
@@ -239,15 +240,13 @@ class MigrationStarter:
                 "wait until the current evacuation has finished",
             )
         try:
-            guests = self._guests()
-            assignments = assign_destinations(
-                {name: self._possible_destinations(domain, request.to) for name, domain in guests.items()}
-                | {
-                    name: _restrict_destinations(find_destination_hosts(topology, name), request.to)
-                    - {self._host}
-                    for name, topology in self._namespaces().items()
-                }
-            )
+            choices = {}
+            for name, domain in self._guests().items():
+                choices[name] = self._possible_destinations(domain, request.to)
+            for name, topology in self._namespaces().items():
+                allowed = find_destination_hosts(topology, name)
+                choices[name] = _restrict_destinations(allowed, request.to) - {self._host}
+            assignments = assign_destinations(choices)
             self._evacuation = Evacuation(self.migrate, self.abort, assignments, request)
             yield from self._evacuation.run()
         finally:
@@ -268,19 +267,19 @@ class MigrationStarter:
         """
         domains = self._domains().read().domains
         names = [domain.name for domain in domains]
-        remote_domains = {
-            node.domain
-            for stored in self._read().values()
-            for name, host in placement(stored.topology).items()
-            if stored.topology.hosts and host != self._host
-            for node in (stored.topology.nodes[name],)
-            if isinstance(node, Vm)
-        }
-        return {
-            domain.name if names.count(domain.name) == 1 else domain.uuid: domain
-            for domain in domains
-            if domain.active or remote_domains.isdisjoint((domain.name, domain.uuid))
-        }
+        remote_domains = set()
+        for stored in self._read().values():
+            for name, host in placement(stored.topology).items():
+                if stored.topology.hosts and host != self._host:
+                    node = stored.topology.nodes[name]
+                    if isinstance(node, Vm):
+                        remote_domains.add(node.domain)
+        guests = {}
+        for domain in domains:
+            if domain.active or remote_domains.isdisjoint((domain.name, domain.uuid)):
+                key = domain.name if names.count(domain.name) == 1 else domain.uuid
+                guests[key] = domain
+        return guests
 
     def _possible_destinations(self, domain: Domain, wanted: Collection[str]) -> frozenset[str]:
         allowed = self._allowed_destinations(domain)

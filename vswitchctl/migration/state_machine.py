@@ -171,6 +171,6 @@ def _should_report_arrival(host: str, guest: Guest) -> bool:
         return False
     if guest.state is GuestState.UNKNOWN:
         return any(arrival.host == host for arrival in guest.arrivals)
-    return (guest.state is GuestState.COMING and guest.ported) or (
-        guest.state is GuestState.RUNNING and not _may_resume(host, guest)
-    )
+    if guest.state is GuestState.COMING:
+        return guest.ported
+    return guest.state is GuestState.RUNNING and not _may_resume(host, guest)

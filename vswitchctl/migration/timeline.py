@@ -115,7 +115,8 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
         "migration": after.id, "domain": after.domain, "from": after.from_host, "to": after.to_host
     }  # fmt: skip
     former_steps = () if former is None else former.steps
-    for new_step in (step for step in after.steps if step not in former_steps):
+    new_steps = [step for step in after.steps if step not in former_steps]
+    for new_step in new_steps:
         text = STEP_MESSAGES[new_step.step].format(
             after,
             connections=counted(after.connections, "connection"),

@@ -107,17 +107,26 @@ class VmStateReader:
         guests = []
         for key, (node, vm, home, base) in self._look_up(candidates):
             if home == self._host or vm.domain in statuses or key in tracked:
+                topology, _ = key
                 state, plugged_macs = statuses.get(vm.domain, missing_status)
-                reports = moves_of.get(key, ()), arrivals_of.get(key, ())
-                has_ports = plugged_macs.issuperset(vm.nics)
-                hosts = documents[key[0]].hosts
-                guests.append(
-                    Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain, vm.tenant, hosts)
+                guest = Guest(
+                    topology,
+                    node,
+                    home,
+                    base,
+                    state,
+                    ported=plugged_macs.issuperset(vm.nics),
+                    moves=moves_of.get(key, ()),
+                    arrivals=arrivals_of.get(key, ()),
+                    domain=vm.domain,
+                    tenant=vm.tenant,
+                    hosts=documents[topology].hosts,
                 )
+                guests.append(guest)
         self._tracked = {
-            key
+            (guest.topology, guest.node)
             for guest in guests
-            if (key := (guest.topology, guest.node)) in tracked or self._may_migrate(guest)
+            if (guest.topology, guest.node) in tracked or self._may_migrate(guest)
         }
         return guests
 
@@ -148,8 +157,9 @@ class VmStateReader:
     def _look_up(self, keys: Iterable[_Key]) -> Iterator[tuple[_Key, _DeclaredVm]]:
         """Yield the definitions of the given VMs. Skip the keys of namespaces and of deleted VMs."""
         for name, node in sorted(keys):
-            if name in self._declared and (vm := self._declared[name].by_node.get(node)):
-                yield (name, node), vm
+            declared = self._declared.get(name)
+            if declared is not None and node in declared.by_node:
+                yield (name, node), declared.by_node[node]
 
     def migrating(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> list[Guest]:
         """Return the VMs that are migrating to any host, in the state they will have when they leave.
@@ -173,9 +183,8 @@ def _read_statuses(
     plugged_macs = dict[str, frozenset[str]]()
     for key, spec in desired.items():
         if spec.vif and key in ports:
-            plugged_macs[spec.vif.domain] = plugged_macs.get(spec.vif.domain, _NO_MACS) | {
-                spec.vif.attached_mac
-            }
+            macs = plugged_macs.get(spec.vif.domain, _NO_MACS)
+            plugged_macs[spec.vif.domain] = macs | {spec.vif.attached_mac}
     states = dict.fromkeys(plugged_macs, _state(None, observed.silent))
     for domain in observed.domains:
         states[domain.name] = states[domain.uuid] = _state(domain, observed.silent)
@@ -191,8 +200,10 @@ def _group_by_vm(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]
 
 def _state(domain: Domain | None, silent: Collection[str]) -> GuestState:
     """Return the migration state of a VM. `silent` lists the libvirt URIs that do not reply."""
-    if silent if domain is None else domain.uri in silent:
+    if domain is None:
+        return GuestState.UNKNOWN if silent else GuestState.ABSENT
+    if domain.uri in silent:
         return GuestState.UNKNOWN
-    if domain is None or not domain.active or domain.starting:
+    if not domain.active or domain.starting:
         return GuestState.ABSENT
     return {"in": GuestState.COMING, "out": GuestState.LEAVING, "": GuestState.RUNNING}[domain.migration]

@@ -47,14 +47,16 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
                 continue
             mac = _probe_mac(topology.name, interface.network)
             tag = vm.stored.tags[interface.network]
-            for address in (ip_interface(text).ip for text in interface.ip):
+            for text in interface.ip:
+                address = ip_interface(text).ip
                 targets[mac, str(address)] = vm.domain.uuid
                 packets[bridge].append(continue_in(L2_LEARNING, _probe(mac, address.packed), {NETWORK: tag}))
     conflicts = {}
     try:
         # A packet socket sees the replies on the uplink's device, so the probes need no flows.
         with closing(TapSocket()) as listener:
-            for interval in PROBE_INTERVALS if targets else ():
+            intervals = PROBE_INTERVALS if targets else ()
+            for interval in intervals:
                 for bridge, probes in packets.items():
                     openflow.send_frames(bridge, probes)
                 for _, frame in listener.receive(time.monotonic() + interval):

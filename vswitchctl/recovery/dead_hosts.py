@@ -20,6 +20,7 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.intent.schema_file import DATABASE
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.database import MemberView
 from vswitchctl.model.views.recovery import LivenessView
@@ -51,7 +52,9 @@ def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
             continue
         if view.seen:
             objections.append(f"member {replies[reply]} reports that {view.evidence}")
-        elif 2 * (votes := votes + 1) > len(members):
+            continue
+        votes += 1
+        if 2 * votes > len(members):
             return Verdict(
                 True, f"{votes} of {len(members)} members see neither its daemon nor its heartbeats"
             )
@@ -91,7 +94,7 @@ class DeadHosts:
     def _name_of(self, server: ServerAddress) -> str:
         """Return the host name of a member. A host cannot pose as a member, because TLS checks the name."""
         hosts = self._peers.registered().values()
-        names = [host.name for host in hosts if host.address.rpartition(":")[0] == server.host]
+        names = [host.name for host in hosts if split_socket_address(host.address).host == server.host]
         if len(names) == 1:
             return names[0]
         # The member's daemon listens on another address, so read the name from the server's certificate.
@@ -102,4 +105,7 @@ class DeadHosts:
             context.wrap_socket(connection) as session,
         ):
             certificate: Any = session.getpeercert()
-        return str(dict(field for fields in certificate["subject"] for field in fields).get("commonName"))
+        subject = {}
+        for fields in certificate["subject"]:
+            subject.update(fields)
+        return str(subject.get("commonName"))

@@ -86,10 +86,9 @@ class DuplicateVms(Worker):
         netlink = self._loop.netlink.read()
         ovs = self._loop.ovs.read()
         # An Open vSwitch port survives a boot, but the ownership mark of a TAP device does not.
+        vifs = vm_facts(self._domains(), netlink, ovs).vifs.values()
         return frozenset(
-            (vif.vm, vif.device)
-            for vif in vm_facts(self._domains(), netlink, ovs).vifs.values()
-            if vif.device in netlink.owned.taps and not vif.unplugged
+            (vif.vm, vif.device) for vif in vifs if vif.device in netlink.owned.taps and not vif.unplugged
         )
 
     def _check(self) -> float | None:
@@ -112,9 +111,11 @@ class DuplicateVms(Worker):
     ) -> float | None:
         """Allow each VM to be plugged, unless another host or an address probe reports a copy of the VM."""
         if not (domains.silent or any(domain.unread for domain in domains.domains)):
-            admitted &= {
-                (vm.uuid, nic.device) for vm in domains.domains if vm.active for nic in vm.interfaces
-            }
+            active_taps = set[tuple[str, str]]()
+            for domain in domains.domains:
+                if domain.active:
+                    active_taps.update((domain.uuid, nic.device) for nic in domain.interfaces)
+            admitted &= active_taps
         waiting = [vm for vm in vms if vm.host == self._loop.host and not vm.taps <= admitted]
         if waiting and not self._can_probe():
             return RECHECK_INTERVAL
@@ -130,21 +131,22 @@ class DuplicateVms(Worker):
         ovs = last_pass.ovs
         if ovs is None or last_pass.stale:
             return False
-        return time.monotonic() > self._uplink_deadline or not (
-            unattached_devices(desired.uplinks, ovs) or desired.lan_uplinks.keys() & ovs.down.keys()
-        )
+        if time.monotonic() > self._uplink_deadline:
+            return True
+        if unattached_devices(desired.uplinks, ovs):
+            return False
+        return desired.lan_uplinks.keys().isdisjoint(ovs.down.keys())
 
     def _search(self, vms: Collection[RunningVm]) -> dict[str, str]:
         hosts = {host for vm in vms for host in vm.stored.hosts} - {self._loop.host}
         with ThreadPoolExecutor(1, "duplicate VMs") as thread:
             replies = thread.submit(ask_for_running_nics, self._peers, hosts)
             conflicts = find_address_conflicts(self._loop.openflow, vms)
-        return conflicts | {
-            vm.domain.uuid: f"the VM also runs on host {host}"
-            for host, nics in replies.result().items()
-            for vm in vms
-            if is_among(vm, nics)
-        }
+        for host, nics in replies.result().items():
+            for vm in vms:
+                if is_among(vm, nics):
+                    conflicts[vm.domain.uuid] = f"the VM also runs on host {host}"
+        return conflicts
 
     def _unplug_copies(self, vms: Collection[RunningVm]) -> float | None:
         """Unplug the VMs that belong to another host.
@@ -155,9 +157,10 @@ class DuplicateVms(Worker):
         """
         now = time.monotonic()
         misplaced = [vm for vm in vms if vm.host != self._loop.host]
-        self._once_assigned = {
-            tap for vm in vms for tap in vm.taps if vm.host == self._loop.host or tap in self._once_assigned
-        }
+        assigned = set()
+        for vm in vms:
+            assigned |= vm.taps if vm.host == self._loop.host else vm.taps & self._once_assigned
+        self._once_assigned = assigned
         uuids = {vm.domain.uuid for vm in misplaced}
         conflicts = {uuid: text for uuid, text in self._admission.conflicts.items() if uuid in uuids}
         ports = self._loop.snapshot().last_pass.desired.ovs.ports.values() if misplaced else ()

@@ -132,10 +132,15 @@ class RestartedVms(Worker):
     def _waiting_vms(self) -> dict[str, list[Arrival]]:
         """Return the arrivals of VMs that run outside their assigned host, grouped by the assigned host."""
         waiting = defaultdict[str, list[Arrival]](list)
-        for arrival in self._local_store.guests_on_their_way()[1]:
-            stored = self._store_of(arrival).read().get(arrival.topology) if arrival.running else None
-            host = None if stored is None else placement(stored.topology).get(arrival.node)
-            if host and host != arrival.host and stored is not None and arrival.host in stored.hosts:
+        _, arrivals = self._local_store.guests_on_their_way()
+        for arrival in arrivals:
+            if not arrival.running:
+                continue
+            stored = self._store_of(arrival).read().get(arrival.topology)
+            if stored is None:
+                continue
+            host = placement(stored.topology).get(arrival.node)
+            if host and host != arrival.host and arrival.host in stored.hosts:
                 waiting[host].append(arrival)
         return waiting
 

@@ -36,14 +36,22 @@ class RunningVm(NamedTuple):
     taps: set[tuple[str, str]]
 
 
+class _DeclaredVm(NamedTuple):
+    name: str
+    node: Vm
+    host: str
+    macs: tuple[str, ...]
+
+
 @derived(*PLACEMENT)
-def _index_vms(topology: Topology) -> dict[str, list[tuple[str, Vm, str, tuple[str, ...]]]]:
+def _index_vms(topology: Topology) -> dict[str, list[_DeclaredVm]]:
     """Map the name or UUID of each libvirt domain to its nodes, with their hosts and MAC addresses."""
     places = placement(topology)
-    index = dict[str, list[tuple[str, Vm, str, tuple[str, ...]]]]()
+    index = dict[str, list[_DeclaredVm]]()
     for name, node in topology.nodes.items():
         if type(node) is Vm:
-            index.setdefault(node.domain, []).append((name, node, places.get(name, ""), node.nics))
+            declared = _DeclaredVm(name, node, places.get(name, ""), node.nics)
+            index.setdefault(node.domain, []).append(declared)
     return index
 
 
@@ -66,19 +74,17 @@ def ask_for_running_nics(peers: Peers, hosts: Collection[str]) -> dict[str, set[
 
     The result omits the hosts that do not reply.
     """
-    nics = {}
+    nics: dict[str, set[tuple[str, str, str]]] = {}
     for host, reply in peers.ask_all(PeerRequest("/api/v1/vms", seconds=REPLY_TIMEOUT), hosts).items():
         try:
             vms = [VmView.model_validate_json(line) for line in reply.result().lines()]
         except (VswitchctlError, ValueError) as error:
             LOG.debug("host %s did not list its VMs: %s", host, error)  # `status` reports a silent host.
             continue
-        nics[host] = {
-            (nic.topology, nic.network, nic.mac)
-            for vm in vms
-            for nic in vm.nics
-            if vm.state == "running" and nic.device
-        }
+        nics[host] = set()
+        for vm in vms:
+            if vm.state == "running":
+                nics[host].update((nic.topology, nic.network, nic.mac) for nic in vm.nics if nic.device)
     return nics
 
 

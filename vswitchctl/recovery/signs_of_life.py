@@ -16,6 +16,7 @@ from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, probe_paths
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.recovery import LivenessView
 from vswitchctl.reconcile.handle import LoopHandle
@@ -64,16 +65,15 @@ class Witness:
             return DAEMON_REPLIES
         snapshot = self._loop.snapshot()
         last_pass = snapshot.last_pass
-        ovs = snapshot.last_pass.ovs
+        ovs = last_pass.ovs
         if ovs is None or last_pass.stale:
             raise self._cannot_observe()
         layouts = list(list_layouts(HealthSnapshot(self._loop.host, self._loop.read_intent(), last_pass)))
-        nodes = {
-            (stored.topology.name, node)
-            for stored, layout in layouts
-            for node, place in layout.places.items()
-            if place == host
-        }
+        nodes = set[tuple[str, str]]()
+        for stored, layout in layouts:
+            nodes.update(
+                (stored.topology.name, node) for node, place in layout.places.items() if place == host
+            )
         tunnels = {
             port
             for port, (topology, *bridges) in last_pass.desired.tunnels.items()
@@ -84,12 +84,12 @@ class Witness:
         if any(mark(*node) in senders for node in nodes for senders in ovs.heard.values()):
             return "the host sends heartbeats on the LAN"
         # Only gateway hosts send heartbeats on a LAN, but every switch replies to a VLAN probe.
-        paths = [
-            path
-            for stored, layout in layouts
-            for path in _shared_vlans(stored, layout, self._loop.host, host)
-            if path.uplink.port in ovs.ofports
-        ][:MAX_PROBES_PER_ROUND]
+        paths = []
+        for stored, layout in layouts:
+            for path in _shared_vlans(stored, layout, self._loop.host, host):
+                if path.uplink.port in ovs.ofports:
+                    paths.append(path)
+        paths = paths[:MAX_PROBES_PER_ROUND]
         if paths:
             replies = probe_paths(self._loop.openflow, ovs.ofports, paths, PROBE_TIMEOUT)
             if not replies:
@@ -101,7 +101,9 @@ class Witness:
 
     def _does_kernel_reply(self, host: str) -> bool:
         registration = self._peers.registered().get(host)
-        address, _, port = (registration.address if registration else "").rpartition(":")
+        if registration is None:
+            return False
+        address, port = split_socket_address(registration.address)
         if not port.isdecimal():
             return False
         error = probe_port((address.strip("[]"), int(port)), CONNECT_TIMEOUT)
@@ -115,10 +117,11 @@ class Witness:
 
 
 def _shared_vlans(stored: Stored, layout: Layout, own_host: str, host: str) -> Iterator[VlanPath]:
-    own_uplinks, peer_uplinks = (
-        [uplink for uplink in layout.uplinks.values() if uplink.place == place] for place in (own_host, host)
-    )
-    for network, lans in wires(stored.topology).lans.items() if own_uplinks and peer_uplinks else ():
+    own_uplinks = [uplink for uplink in layout.uplinks.values() if uplink.place == own_host]
+    peer_uplinks = [uplink for uplink in layout.uplinks.values() if uplink.place == host]
+    if not (own_uplinks and peer_uplinks):
+        return
+    for network, lans in wires(stored.topology).lans.items():
         for own in own_uplinks:
             for peer in peer_uplinks:
                 if own.name in lans and lans[own.name] == lans.get(peer.name):

@@ -14,6 +14,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.libvirt.remote_domains import find_departed_domains
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(3.0)
@@ -39,7 +40,7 @@ class StoppedDaemons:
         if host in self._calls and not self._calls[host].done():
             raise silence
         call = self._calls[host] = Future[set[str]]()
-        arguments = call, registration.address.rpartition(":")[0], domains
+        arguments = call, split_socket_address(registration.address).host, domains
         threading.Thread(target=_ask, args=arguments, name="remote libvirt", daemon=True).start()
         try:
             return call.result(REPLY_TIMEOUT)

@@ -23,11 +23,14 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
     By default, applying the result changes nothing on the hosts. Pass `plug=True` to add bridges that connect
     the VMs to their physical LANs and to their Linux bridges.
     """
-    site = _SiteBuilder(plug, {bridge for part in parts.values() for bridge in bridged_nics(part).values()})
+    used_bridges = set[str]()
+    for part in parts.values():
+        used_bridges.update(bridged_nics(part).values())
+    site = _SiteBuilder(plug, used_bridges)
     for host, part in parts.items():
-        site.lans_of(host, part)
+        site.add_lans(host, part)
     for host, part in parts.items():
-        site.host(host, part)
+        site.add_host(host, part)
     tenants: dict[str, Any] = {tenant: {} for part in parts.values() for tenant in part.tenants}
     topology = Topology.model_validate(
         {
@@ -73,7 +76,7 @@ class _SiteBuilder:
     nics: dict[str, str] = field(default_factory=dict)
     bridge_networks: dict[tuple[str, tuple[str, ...]], str] = field(default_factory=dict)
 
-    def lans_of(self, host: str, part: Topology) -> None:
+    def add_lans(self, host: str, part: Topology) -> None:
         """Assign each uplink of a host to a physical LAN, and each VLAN of the uplink to a network."""
         for name, node in part.nodes.items():
             if not isinstance(node, Lan) or not isinstance(node.interface, str):
@@ -85,7 +88,7 @@ class _SiteBuilder:
             lan.interfaces[host] = node.interface
             for network, tag in node.trunk.items():
                 if tag not in lan.networks:
-                    lan.networks[tag] = self._network(network, part.networks[network], host)
+                    lan.networks[tag] = self._add_network(network, part.networks[network], host)
                 self.on_lan[host, network] = lan.networks[tag]
 
     def _find_lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
@@ -100,15 +103,15 @@ class _SiteBuilder:
         ]
         return min(candidates, key=lambda lan: interface not in lan.interfaces.values(), default=None)
 
-    def _network(self, wanted: str, imported: Network, host: str) -> str:
+    def _add_network(self, wanted: str, imported: Network, host: str) -> str:
         name = (
             choose_unused_name(wanted, ())
             if wanted not in self.networks
             else choose_unused_name(f"{wanted}-{host}", self.networks)
         )
-        taken = [
-            ip_network(text) for network in self.networks.values() for text in network.get("subnets", ())
-        ]
+        taken = []
+        for network in self.networks.values():
+            taken += [ip_network(text) for text in network.get("subnets", ())]
         self.networks[name] = imported.model_dump(mode="json", exclude_defaults=True)
         # The subnets of one tenant must not overlap, but each host may have its own 192.168.122.0/24.
         own = list(map(ip_network, imported.subnets))
@@ -138,7 +141,9 @@ class _SiteBuilder:
                     "these devices carry some of the same VLANs, so they are imported as one LAN named "
                     f"'{lan.name}': {device_list}"
                 )
-            for host, device in lan.interfaces.items() if self.plug else ():
+            if not self.plug:
+                continue
+            for host, device in lan.interfaces.items():
                 end = lan.name
                 if device != common_device:
                     end = choose_unused_name(f"{lan.name}-{host}", {*nodes, *self.nodes})
@@ -146,7 +151,7 @@ class _SiteBuilder:
                 self.links.append({"ends": [_host_bridge_name(host), end]})
         return nodes
 
-    def host(self, host: str, part: Topology) -> None:
+    def add_host(self, host: str, part: Topology) -> None:
         """Add the VMs of a host to the merged topology."""
         local_networks = self._link_linux_bridges(host, part) if self.plug else {}
         if self.plug and (local_networks or any(host in lan.interfaces for lan in self.lans)):
@@ -171,7 +176,7 @@ class _SiteBuilder:
             imported = part.networks[node.network]
             key = device, imported.subnets
             if key not in self.bridge_networks:
-                self.bridge_networks[key] = self._network(node.network, imported, host)
+                self.bridge_networks[key] = self._add_network(node.network, imported, host)
             networks[node.network] = self.bridge_networks[key]
             name = choose_unused_name(f"{device}-{host}", self.nodes)
             settings = {"host": host, "network": networks[node.network], "external": True, "device": device}
@@ -206,7 +211,9 @@ class _SiteBuilder:
             if network is None:
                 if interface.network not in local:
                     imported = part.networks[interface.network]
-                    local[interface.network] = self._network(f"{interface.network}-{host}", imported, host)
+                    local[interface.network] = self._add_network(
+                        f"{interface.network}-{host}", imported, host
+                    )
                 network = local[interface.network]
             if is_plugged:
                 self.links.append({"ends": [f"{key}:{mac}", _host_bridge_name(host)]})
@@ -216,7 +223,8 @@ class _SiteBuilder:
                     f"NIC {key}:{mac} is not moved, because it is neither in a Linux bridge nor in a VLAN of "
                     "a physical LAN"
                 )
-            note = f"this NIC is attached to bridge '{bridge}' on host {host}" if bridge else note
+            if bridge:
+                note = f"this NIC is attached to bridge '{bridge}' on host {host}"
             interfaces[mac] = {
                 **interface.model_dump(mode="json", exclude_defaults=True),
                 "network": network,

@@ -23,12 +23,12 @@ class ImportedTopology(NamedTuple):
 
 def bridged_nics(topology: Topology) -> dict[str, str]:
     """Map each imported NIC that is in a Linux bridge to the name of that bridge."""
-    return {
-        end: peer
-        for link in topology.links
-        for end, peer in link.ways
-        if isinstance(topology.nodes.get(peer), LinuxBridge) and topology.interface(end) is not None
-    }
+    bridges = {}
+    for link in topology.links:
+        for end, peer in link.ways:
+            if isinstance(topology.nodes.get(peer), LinuxBridge) and topology.interface(end) is not None:
+                bridges[end] = peer
+    return bridges
 
 
 def plug_single_host(topology: Topology) -> ImportedTopology:

@@ -119,7 +119,8 @@ class _Draft:
         remarks = [domain.problem] if domain.problem else []
         for nic in nics:
             network, bridge, extra_keys = self._locate_nic(nic)
-            if int(nic.mac[:2], 16) & 1 or nic.mac in interfaces or (network, nic.mac) in self.macs:
+            is_multicast = int(nic.mac[:2], 16) & 1
+            if is_multicast or nic.mac in interfaces or (network, nic.mac) in self.macs:
                 remarks.append(
                     f"NIC {nic.mac} was not imported, because its MAC address is a multicast address or "
                     "a duplicate"
@@ -171,21 +172,25 @@ class _Draft:
             uplinks = [
                 port
                 for port, attachment in self.ovs.foreign_ports.items()
-                if attachment.partition(" ")[0] == bridge != port
+                if attachment.partition(" ")[0] == bridge
+                and port != bridge
                 and "tag=" not in attachment
                 and port in self.netlink.devices
                 and port not in self.netlink.taps
             ]
             if len(uplinks) == 1:
-                self.nodes[_choose_unused_name(f"lan-{uplinks[0]}", self.nodes)] = lan_node(
-                    uplinks[0], trunk, [bridge]
-                )
+                name = _choose_unused_name(f"lan-{uplinks[0]}", self.nodes)
+                self.nodes[name] = lan_node(uplinks[0], trunk, [bridge])
 
     def _bridge_from_xml(self, nic: DomainInterface) -> str:
         """Return the bridge that a NIC's XML names, either directly or through a libvirt network."""
-        networks = (network.bridge for network in self.domains.networks if network.name == nic.source)
-        by_network = next(networks, "") if nic.type == "network" else ""
-        return nic.bridge or by_network
+        if nic.bridge:
+            return nic.bridge
+        if nic.type == "network":
+            for network in self.domains.networks:
+                if network.name == nic.source:
+                    return network.bridge
+        return ""
 
 
 def _choose_unused_name(name: str, taken: Collection[str]) -> str:

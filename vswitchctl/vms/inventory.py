@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
+from typing import Literal
 
 from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.diagnostics.doctor.autostart import autostart_findings
@@ -31,7 +32,7 @@ from vswitchctl.model.state.domains import (
     VifKey,
     VmFacts,
 )
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.joined_nics import libvirt_names, network_bridge
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, Topology, Vm
@@ -61,7 +62,7 @@ class VmService:
     def vms(self) -> tuple[VmView, ...]:
         """Return all libvirt domains with their NICs, and the declared VMs that libvirt does not have yet."""
         self.libvirt().refresh()
-        snapshot = self._look()
+        snapshot = self._take_snapshot()
         addresses = self.libvirt().addresses()
         states = Statuses(self._loop.snapshot().last_pass)
         views = [snapshot.vm(domain, states, addresses) for domain in snapshot.domains.domains]
@@ -70,14 +71,14 @@ class VmService:
     def networks(self) -> tuple[LibvirtNetworkView, ...]:
         """Return all libvirt networks, and the Linux bridges that neither libvirt nor vswitchctl manages."""
         self.libvirt().refresh()
-        return tuple(self._look().networks())
+        return tuple(self._take_snapshot().networks())
 
     def discover(self, name: str, tenant: str) -> Topology:
         """Build a new topology from the existing VMs that are not yet part of any topology.
 
         The topology describes the current setup, so applying it changes nothing.
         """
-        snapshot = self._look()
+        snapshot = self._take_snapshot()
         taken = {
             VifKey(key.domain, nic_of(key.mac))
             for key in snapshot.declared
@@ -101,8 +102,11 @@ class VmService:
 
     def _nic_mtu(self, domain: str, mac: str) -> int:
         """Return the MTU of a NIC's network, or libvirt's default MTU if no topology declares the NIC."""
-        aliases = ({vm.name, vm.uuid} for vm in self.libvirt().read().domains)
-        names = next((names for names in aliases if domain in names), {domain})
+        names = {domain}
+        for vm in self.libvirt().read().domains:
+            if domain in (vm.name, vm.uuid):
+                names = {vm.name, vm.uuid}
+                break
         for stored in self._store.read().values():
             for node in stored.topology.nodes.values():
                 if isinstance(node, Vm) and node.domain in names and mac in node.nics:
@@ -126,11 +130,7 @@ class VmService:
         intent = {
             name: stored
             for name, stored in self._store.read().items()
-            if stored.concerns(self._loop.host)
-            and (
-                libvirt_names(stored.declared)
-                or any(isinstance(node, Vm) for node in stored.topology.nodes.values())
-            )
+            if stored.concerns(self._loop.host) and _uses_libvirt(stored)
         }
         if not intent:
             return iter(())
@@ -157,7 +157,7 @@ class VmService:
             )
         return self._loop.domains
 
-    def _look(self) -> _VmSnapshot:
+    def _take_snapshot(self) -> _VmSnapshot:
         domains = self.libvirt().read()
         with self._loop.paused():
             netlink = self._loop.netlink.read()
@@ -189,35 +189,28 @@ class _VmSnapshot:
         self.netlink = netlink
         self.ovs = ovs
         self.facts: VmFacts = vm_facts(domains, netlink, ovs)
-        self.declared = {
-            VifKey(node.domain, mac): _DeclaredInterface(name, f"{node_name}:{mac}", interface)
-            for name, stored in sorted(intent.items())
-            for node_name, node in stored.topology.nodes.items()
-            if isinstance(node, Vm)
-            for mac, interface in node.interfaces.items()
-        }
+        self.declared = _declared_interfaces(intent)
         self._declared_by_domain = dict[str, dict[str, _DeclaredInterface]]()
         for key, declared in self.declared.items():
             self._declared_by_domain.setdefault(key.domain, {})[key.mac] = declared
         self._bridge_by_port = {key.name: key.bridge for key in ovs.owned.ports}
         self._bridge_by_owner = {port.owner: key.bridge for key, port in ovs.owned.ports.items()}
         self._names = Counter(domain.name for domain in domains.domains)
-        self._topologies = {
-            device: name
-            for name, stored in sorted(intent.items())
-            for device in linux_bridge_devices(stored.topology.nodes).values()
-        }
-        own_networks = (
-            (name, network) for name, stored in intent.items() for network in libvirt_names(stored.declared)
-        )
-        self._topologies |= {network_bridge(*names): names[0] for names in own_networks}
-        self._refused = [
-            (node.domain, Owner(name, entity), str(refusal))
-            for name, stored in sorted(intent.items())
-            for entity, refusal in stored.refused_nics.items()
-            for node in (stored.topology.nodes.get(Section.NODES.name_of(entity)),)
-            if isinstance(node, Vm)
-        ]
+        self._topologies: dict[str, str] = {}
+        """Maps each Linux bridge to the topology that declares it or its libvirt network."""
+        for name, stored in sorted(intent.items()):
+            for device in linux_bridge_devices(stored.topology.nodes).values():
+                self._topologies[device] = name
+        for name, stored in intent.items():
+            for network in libvirt_names(stored.declared):
+                self._topologies[network_bridge(name, network)] = name
+        self._refused: list[tuple[str, Owner, str]] = []
+        """The VM's UUID, the node and the reason for each NIC that its network has refused."""
+        for name, stored in sorted(intent.items()):
+            for entity, refusal in stored.refused_nics.items():
+                refused_node = stored.topology.nodes.get(Section.NODES.name_of(entity))
+                if isinstance(refused_node, Vm):
+                    self._refused.append((refused_node.domain, Owner(name, entity), str(refusal)))
 
     def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
         """Return the topology interface that declares a VM's NIC, or None.
@@ -235,9 +228,9 @@ class _VmSnapshot:
             for interface in domain.interfaces
         ]
         present_macs = {interface.mac for interface in domain.interfaces}
-        for name in (
-            dict.fromkeys((domain.name, domain.uuid)) if self._names[domain.name] == 1 else [domain.uuid]
-        ):
+        has_unique_name = self._names[domain.name] == 1
+        names = dict.fromkeys((domain.name, domain.uuid)) if has_unique_name else [domain.uuid]
+        for name in names:
             for mac, declared in self._declared_by_domain.get(name, {}).items():
                 if mac not in present_macs:
                     nics.append(_absent_nic_view(mac, declared, states))
@@ -260,7 +253,7 @@ class _VmSnapshot:
             yield VmView(domain=name, nics=tuple(nics))
 
     def _nic(
-        self, domain: Domain, interface: DomainInterface, states: Statuses, said: Addresses | None
+        self, domain: Domain, interface: DomainInterface, states: Statuses, addresses: Addresses | None
     ) -> NicView:
         declared = self._declaration(domain, interface.mac)
         vif = self.facts.vif(VifKey(domain.uuid, interface.mac))
@@ -274,8 +267,8 @@ class _VmSnapshot:
             link_up=interface.link_up,
             device=vif.device,
             bridge=self._bridge(vif.device),
-            addresses=said.texts if said is not None else (),
-            addresses_from=said.source if said is not None else "",
+            addresses=addresses.texts if addresses is not None else (),
+            addresses_from=addresses.source if addresses is not None else "",
         )
         return self._refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
 
@@ -313,11 +306,34 @@ class _VmSnapshot:
             active=network.active,
             forward=network.forward,
             bridge=network.bridge,
-            kind="" if not network.bridge else "openvswitch" if uses_ovs else "linux-bridge",
+            kind=_bridge_kind(network),
             portgroups=network.portgroups,
             topology="" if uses_ovs else self._topologies.get(network.bridge, ""),
             problem=network.problem,
         )
+
+
+def _declared_interfaces(intent: Intent) -> dict[VifKey, _DeclaredInterface]:
+    declared = {}
+    for name, stored in sorted(intent.items()):
+        for node_name, node in stored.topology.nodes.items():
+            if isinstance(node, Vm):
+                for mac, interface in node.interfaces.items():
+                    end = f"{node_name}:{mac}"
+                    declared[VifKey(node.domain, mac)] = _DeclaredInterface(name, end, interface)
+    return declared
+
+
+def _uses_libvirt(stored: Stored) -> bool:
+    if libvirt_names(stored.declared):
+        return True
+    return any(isinstance(node, Vm) for node in stored.topology.nodes.values())
+
+
+def _bridge_kind(network: LibvirtNetwork) -> Literal["", "openvswitch", "linux-bridge"]:
+    if not network.bridge:
+        return ""
+    return "openvswitch" if network.virtualport == "openvswitch" else "linux-bridge"
 
 
 def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses) -> NicView:

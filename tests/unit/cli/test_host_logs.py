@@ -37,7 +37,9 @@ class TwoHosts(Alone):
     host = "hv1"
 
     def __init__(self, other: Served) -> None:
-        self.own, self.other, self.is_cut = MemoryService(), other, False
+        self.own = MemoryService()
+        self.other = other
+        self.is_cut = False
         for name, service in (("hv1", self.own), ("hv2", other.service)):
             service.health_views = (HealthView(host=name, kind="host", name=name, health="ok"),)
 
@@ -128,7 +130,9 @@ def test_following_prints_each_event_once_and_waits_for_a_host(shell: CommandLin
 
 
 def test_since_takes_an_age_or_a_time() -> None:
-    before, start, after = datetime.now(UTC), parse_since("90m"), datetime.now(UTC)
+    before = datetime.now(UTC)
+    start = parse_since("90m")
+    after = datetime.now(UTC)
     assert before <= start + timedelta(minutes=90) <= after
     assert parse_since("2026-01-31T14:00+02:00") == datetime(2026, 1, 31, 12, tzinfo=UTC)
     for text in ("yesterday", "10", "999999999w"):

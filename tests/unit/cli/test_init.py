@@ -203,7 +203,8 @@ def test_a_harmful_option_is_refused(options: dict[str, Any], message: str) -> N
 
 
 def test_init_writes_the_file_and_its_schema_and_overwrites_neither(no_daemon: CommandLine) -> None:
-    file, schema = no_daemon.directory / "topology.yaml", no_daemon.directory / "topology.schema.json"
+    file = no_daemon.directory / "topology.yaml"
+    schema = no_daemon.directory / "topology.schema.json"
     result = no_daemon.run("init")
     assert (result.code, result.err) == (0, "") and "vswitchctl apply topology.yaml" in result.out
     assert file.read_text().startswith("# yaml-language-server: $schema=./topology.schema.json\n")

@@ -46,7 +46,8 @@ def one_line(result: Result) -> str:
 
 def test_every_read_goes_by_tcp_as_by_the_socket(cli: CommandLine, local: CommandLine) -> None:
     for command in (["show", "hosts"], ["show", "topologies"], ["flows"], ["acls"]):
-        far, near = cli.run(*command, "--json"), local.run(*command, "--json")
+        far = cli.run(*command, "--json")
+        near = local.run(*command, "--json")
         assert (far.code, far.out) == (0, near.out), far.err
 
 

@@ -96,7 +96,8 @@ def test_an_observer_that_fails_is_unknown_and_hides_no_other(error):
 
 def test_an_observer_that_hangs_is_unknown_and_is_not_started_twice(monkeypatch):
     monkeypatch.setattr(monitor, "OBSERVATION_TIMEOUT", 0.05)
-    release, starts = threading.Event(), threading.Semaphore(0)
+    release = threading.Event()
+    starts = threading.Semaphore(0)
 
     def hang(snapshot):
         starts.release()
@@ -113,7 +114,8 @@ def test_an_observer_that_hangs_is_unknown_and_is_not_started_twice(monkeypatch)
 
 def test_a_result_is_cached_until_the_next_pass(monkeypatch):
     monkeypatch.setattr(monitor, "CACHE_INTERVAL", 600)
-    snapshots, passes = [], [Pass(number=1)]
+    snapshots = []
+    passes = [Pass(number=1)]
     health = create_monitor(
         Observer(("uplink",), lambda snapshot: snapshots.append(snapshot) or []), passes=passes
     )

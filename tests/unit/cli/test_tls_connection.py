@@ -29,7 +29,8 @@ Handler = Callable[[ssl.SSLSocket], None]
 @contextmanager
 def serve(directory: Path, *handlers: Handler, address: str = "127.0.0.1") -> Iterator[Client]:
     """Yield a client of a server that accepts one connection for each handler."""
-    pki, token = host_files(directory / "pki"), directory / "token"
+    pki = host_files(directory / "pki")
+    token = directory / "token"
     token.touch(0o600)
     token.write_text("secret")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

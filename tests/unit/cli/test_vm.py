@@ -11,7 +11,8 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, served_api
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 
-MAC, OTHER = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
+MAC = "52:54:00:aa:00:01"
+OTHER = "52:54:00:aa:00:02"
 VIEWS = (
     VmView(
         domain="db 1",

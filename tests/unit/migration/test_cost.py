@@ -37,7 +37,8 @@ class Destination:
         facts = Facts(
             vms=VmFacts(vifs, frozenset(key.domain for key in vifs)), host="hv0", system_datapath=True
         )
-        self._compiler, self._relocated = TopologyCompiler(load_apps()), Relocation()
+        self._compiler = TopologyCompiler(load_apps())
+        self._relocated = Relocation()
         self._facts = with_placeholder_ofports(self._compiler.compile(self.stored, facts), facts)
         self._compiler.compile(self.stored, self._facts)
 
@@ -70,7 +71,8 @@ def test_a_changed_rule_looks_at_no_vm_after_one_has_migrated(shape: str) -> Non
 
 
 def test_what_is_kept_of_a_migration_follows_policy_and_layout() -> None:
-    kept, before = Relocation(), stored("overlay", FEW)
+    kept = Relocation()
+    before = stored("overlay", FEW)
     kept(before, MOVES)
     change = PolicyChange("acls", "a", ())
     for now in (replace(before, topology=change.applied(before.topology)), stored("overlay", FEW + 1)):
@@ -88,7 +90,8 @@ def test_the_guests_of_a_host_among_ten_times_the_vms() -> None:
 
 
 def test_a_host_lists_the_vms_that_it_has_or_had_a_part_in() -> None:
-    machines, documents = VmStateReader("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
+    machines = VmStateReader("hv0")
+    documents = {"t": stored("overlay", 2 * HOSTS).topology}
     copy = ObservedDomains((Domain("qemu:///system", "vm2", "u-2", "shut off", False),))
     moves = (*MOVES, Move("hv1", "t", "vm6", 1, "hv2", "br1"))
     arrivals = Arrival("hv0", "t", "vm3", True, False), Arrival("hv1", "t", "vm7", True, False)
@@ -104,7 +107,8 @@ def test_a_host_lists_the_vms_that_it_has_or_had_a_part_in() -> None:
 
 
 def test_a_vm_that_never_migrated_is_listed_only_after_a_change() -> None:
-    reader, documents = VmStateReader("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
+    reader = VmStateReader("hv0")
+    documents = {"t": stored("overlay", 2 * HOSTS).topology}
     first, second = (Domain("qemu:///system", name, f"u-{name}", "running", True) for name in ("vm0", "vm5"))
 
     def listed(*domains, arrivals=()):

@@ -28,7 +28,8 @@ def test_a_member_does_not_forward_new_options_to_an_older_source() -> None:
 def test_the_command_does_not_send_new_options_to_an_older_daemon(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    own_views, release = hosts.own_views, {"version": "0.8.0"}
+    own_views = hosts.own_views
+    release = {"version": "0.8.0"}
     monkeypatch.setattr(
         hosts, "own_views", lambda *arguments: [own_views(*arguments)[0].model_copy(update=release)]
     )

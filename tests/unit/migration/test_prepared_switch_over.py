@@ -30,7 +30,9 @@ class Host:
     """The parts of a daemon that lead from the database's records to the desired flows."""
 
     def __init__(self, name, vms=FEW):
-        self.stored, self.runtime, self.reader = stored("overlay", vms), RuntimeState(), VmStateReader(name)
+        self.stored = stored("overlay", vms)
+        self.runtime = RuntimeState()
+        self.reader = VmStateReader(name)
         facts = Facts(host=name, system_datapath=True)
         ofports = with_placeholder_ofports(compile_topology(self.stored, facts, ()), facts).ofports
         self.ovs = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
@@ -46,7 +48,8 @@ class Host:
         return self.state.compile(self.intent(*moves), self.ovs, NETLINK)
 
     def prepare(self, arrival, *moves):
-        intent, documents = self.intent(*moves), {"t": self.stored.topology}
+        intent = self.intent(*moves)
+        documents = {"t": self.stored.topology}
         self.reader.guests(documents, ObservedDomains(), {}, (), moves, [arrival], set())
         expected = expected_moves(self.reader.migrating(moves, [arrival]))
         self.state.submitted = {PREDICTED_TOPOLOGIES: SameObjects(self.runtime.predict(expected))}
@@ -56,7 +59,9 @@ class Host:
 
 @pytest.mark.parametrize("name", ["hv0", "hv1", "hv2"], ids=["destination", "source", "third host"])
 def test_the_flows_change_only_when_the_source_host_has_reported_the_move(name):
-    host, before, after = Host(name), Host(name).compile(), Host(name).compile(MOVE)
+    host = Host(name)
+    before = Host(name).compile()
+    after = Host(name).compile(MOVE)
     assert before.flows != after.flows
     assert host.prepare(ARRIVAL) == [MOVE]
     assert host.compile() == before
@@ -76,7 +81,8 @@ def test_a_prepared_switch_over_costs_the_same_among_any_number_of_vms(earlier):
 
 
 def test_a_prediction_is_ignored_after_any_other_change():
-    host, unprepared = Host("hv2"), Host("hv2")
+    host = Host("hv2")
+    unprepared = Host("hv2")
     host.prepare(ARRIVAL)
     assert host.compile(MOVE._replace(to="hv3")) == unprepared.compile(MOVE._replace(to="hv3"))
     host.prepare(ARRIVAL)

@@ -42,7 +42,8 @@ class Rows:
         return self.came, self.left
 
     def keep(self, came: tuple[MigrationView, ...], left: tuple[Departure, ...]) -> None:
-        self.came, self.left = came, left
+        self.came = came
+        self.left = left
         self.writes += 1
 
     def handover(self, move: Move) -> str:

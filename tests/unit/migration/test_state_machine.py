@@ -120,7 +120,8 @@ def test_who_sent_it_to_that_host_long_ago_gets_it_from_there() -> None:
 @given(st.lists(st.sampled_from(["hv2", "hv3"]), min_size=1, max_size=5))
 def test_it_starts_again_at_home_when_the_host_that_has_it_is_dead(way: list[str]) -> None:
     """However often it moved; and the dead host, once it is back, takes nothing away."""
-    world, at = World(), "hv1"
+    world = World()
+    at = "hv1"
     for target in way:
         if target != at:
             for step in (world.begin, world.switch, world.finish):
@@ -140,12 +141,14 @@ def test_it_starts_again_at_home_when_the_host_that_has_it_is_dead(way: list[str
 @given(st.lists(st.tuples(st.sampled_from(["hv1", "hv2", "hv3"]), st.booleans()), max_size=8))
 def test_a_vm_follows_any_series_of_migrations_and_restarts(steps: list[tuple[str, bool]]) -> None:
     """A dead host returns with its copy still running, and must not take the VM back."""
-    world, source = World(), "hv1"
+    world = World()
+    source = "hv1"
     for target, dies in steps:
         if target == source:
             continue
         if dies:
-            world.dead, world.states[target] = {source}, GuestState.RUNNING
+            world.dead = {source}
+            world.states[target] = GuestState.RUNNING
             world.settle()
             world.dead = set()
             world.settle()
@@ -183,7 +186,8 @@ def test_nobody_hands_over_what_libvirt_does_not_tell_of() -> None:
 @given(st.data())
 def test_it_ends_up_where_it_runs(data: st.DataObject) -> None:
     """Any way through the hosts; any daemon may be away at any step, and look later."""
-    world, at = World(), "hv1"
+    world = World()
+    at = "hv1"
     for _ in range(data.draw(st.integers(1, 6))):
         target = data.draw(st.sampled_from([host for host in HOSTS if host != at]))
         fails = data.draw(st.sampled_from(["", "early", "late"]))
@@ -211,7 +215,8 @@ def test_it_ends_up_where_it_runs(data: st.DataObject) -> None:
 @given(st.data())
 def test_a_seal_at_any_moment_does_not_keep_a_vm_from_where_it_runs(data: st.DataObject) -> None:
     """A migration can stay paused for longer than a seal waits, and fail afterwards."""
-    world, at = World(), "hv1"
+    world = World()
+    at = "hv1"
     for _ in range(data.draw(st.integers(1, 6))):
         target = data.draw(st.sampled_from([host for host in HOSTS if host != at]))
         fails = data.draw(st.booleans())
@@ -226,7 +231,8 @@ def test_a_seal_at_any_moment_does_not_keep_a_vm_from_where_it_runs(data: st.Dat
 
 @given(st.lists(st.sampled_from(HOSTS), min_size=1, max_size=6), st.data())
 def test_no_earlier_host_gets_a_vm_back_after_the_seal(way: list[str], data: st.DataObject) -> None:
-    world, at = World(), "hv1"
+    world = World()
+    at = "hv1"
 
     def migrate(source: str, target: str) -> None:
         for step in (world.begin, world.switch, world.finish) if source != target else ():
@@ -241,7 +247,8 @@ def test_no_earlier_host_gets_a_vm_back_after_the_seal(way: list[str], data: st.
     thief, honest = data.draw(st.permutations([host for host in HOSTS if host != at]))
     numbers = data.draw(st.lists(st.sampled_from([1, 2, 3, 99, (1 << 62) - 1, (1 << 63) - 1]), max_size=1))
     forged = frozenset(Move(thief, "t", "db", number, thief, "br1") for number in numbers)
-    world.said[thief], world.dead = DesiredReports(forged, frozenset()), {thief}
+    world.said[thief] = DesiredReports(forged, frozenset())
+    world.dead = {thief}
     assert world.at == at
     migrate(at, honest)
     assert world.at == honest

@@ -38,10 +38,8 @@ def worlds(draw: st.DrawFn) -> tuple[ObservedDomains, ObservedNetlink, ObservedO
                 taps[device] = draw(st.sampled_from(["", *BRIDGES]))
                 if not taps[device] and draw(st.booleans()):
                     foreign[device] = "theirs tag=5"
-            source, bridge = (
-                draw(st.sampled_from(["", "default", "lan0"])),
-                draw(st.sampled_from(["", "lan0"])),
-            )
+            source = draw(st.sampled_from(["", "default", "lan0"]))
+            bridge = draw(st.sampled_from(["", "lan0"]))
             nics.append(DomainInterface(mac, kind, device, source=source, bridge=bridge))
         domains.append(Domain(URI, draw(texts), f"u-{number}", "running", active, tuple(nics)))
     network = LibvirtNetwork(URI, "default", "n-1", True, bridge="virbr0", subnets=("10.1.0.0/24",))

@@ -93,12 +93,18 @@ def add(
         )
     fields = {"action": action, "log": log, "description": description}
     fields |= _service({"tcp": tcp, "udp": udp, "sctp": sctp}, icmp, protocol)
-    direction, key, peer = ("in", "from", source) if to is None else ("out", "to", to)
+    if to is None:
+        direction = "in"
+        peer_key = "from"
+        peer_text = source or ""
+    else:
+        direction = "out"
+        peer_key = "to"
+        peer_text = to
     with context.client(ctx) as client:
         generation, stored = read_current(client, topology)
-        rule = _build_rule(
-            {**fields, "direction": direction, key: find_peer(client, stored.topology, peer or "")}
-        )
+        peer = find_peer(client, stored.topology, peer_text)
+        rule = _build_rule({**fields, "direction": direction, peer_key: peer})
         change, number = insert_rule(stored, name, rule, position)
         is_first = all(other.direction != direction for other in stored.topology.acls[name])
         if is_first:
@@ -125,8 +131,10 @@ def _service(ports: dict[str, str | None], icmp: bool, protocol: str | None) -> 
     chosen: list[dict[str, Any]] = [
         {"protocol": name, "ports": text.split(",")} for name, text in ports.items() if text is not None
     ]
-    chosen += [{"protocol": "icmp"}] if icmp else []
-    chosen += [] if protocol is None else [{"protocol": int(protocol) if protocol.isdecimal() else protocol}]
+    if icmp:
+        chosen.append({"protocol": "icmp"})
+    if protocol is not None:
+        chosen.append({"protocol": int(protocol) if protocol.isdecimal() else protocol})
     if len(chosen) > 1:
         raise UserError(
             "a rule can match only one protocol",

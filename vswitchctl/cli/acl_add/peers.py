@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import NotFound, UserError
@@ -21,6 +21,14 @@ KINDS: Final = ("network", "group", "portgroup", "interface", "cidr", "dns")
 _ADDRESS: Final = re.compile(r"([0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*(:[0-9A-Fa-f.]*){2,})(/[0-9]+)?")
 
 
+class _Peer(NamedTuple):
+    """A peer that a rule can name."""
+
+    short_name: str
+    kind: str
+    full_name: str
+
+
 def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object]:
     """Return the peer as a topology file has it. Raise UserError if the name is unknown or ambiguous."""
     kind, _, name = text.rpartition("=")
@@ -35,12 +43,13 @@ def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object
     reference = parse_reference(name)
     if kind == "interface" and reference is not None and reference.network in topology.networks:
         return {"interface": name}  # A rule may name a VM that does not exist yet.
-    known = [entry for entry in _list_peers(client, topology) if kind in ("", entry[1])]
-    matches = sorted({(found_kind, value) for word, found_kind, value in known if name in (word, value)})
+    known = [peer for peer in _list_peers(client, topology) if kind in ("", peer.kind)]
+    named = [peer for peer in known if name in (peer.short_name, peer.full_name)]
+    matches = sorted({(peer.kind, peer.full_name) for peer in named})
     if not matches:
         raise NotFound(
             f"topology '{topology.name}' has no {kind or 'network, group, port group or endpoint'} '{name}'",
-            suggest_name(name, sorted({word for word, _, _ in known}), "choose from")
+            suggest_name(name, sorted({peer.short_name for peer in known}), "choose from")
             or "give an IP address or a subnet",
         )
     if len(matches) > 1:
@@ -49,14 +58,16 @@ def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object
     return dict(matches)
 
 
-def _list_peers(client: Client, topology: Topology) -> Iterator[tuple[str, str, str]]:
-    """Yield the short name, the kind and the full name of each peer that a rule can name."""
+def _list_peers(client: Client, topology: Topology) -> Iterator[_Peer]:
     for name, network in topology.networks.items():
-        yield name, "network", name
-        yield from ((group, "portgroup", f"{name}/{group}") for group in network.portgroups)
-    yield from ((name, "group", name) for name in topology.groups)
+        yield _Peer(name, "network", name)
+        for group in network.portgroups:
+            yield _Peer(group, "portgroup", f"{name}/{group}")
+    for name in topology.groups:
+        yield _Peer(name, "group", name)
     declared = topology.endpoints()
-    yield from ((split_end(end).node, "interface", end) for end in declared)
+    for end in declared:
+        yield _Peer(split_end(end).node, "interface", end)
     if libvirt_names(topology):
         with client.tolerating_missing_hosts():
             vms = client.list("/vms", VmView, topology=topology.name)
@@ -64,4 +75,4 @@ def _list_peers(client: Client, topology: Topology) -> Iterator[tuple[str, str, 
             for nic in vm.nics:
                 has_joined = nic.entity and Section.INTERFACES.name_of(nic.entity) not in declared
                 if has_joined and nic.topology == topology.name and nic.network in topology.networks:
-                    yield vm.domain, "interface", f"{nic.network}/{vm.domain}"
+                    yield _Peer(vm.domain, "interface", f"{nic.network}/{vm.domain}")

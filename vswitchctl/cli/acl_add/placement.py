@@ -10,6 +10,7 @@ from vswitchctl.features.acl.hidden_rules import RuleId, SearchLimitReached, hid
 from vswitchctl.features.acl.rule_words import rule_words
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
@@ -35,7 +36,7 @@ def insert_rule(
     # A rule without a line of its own is shown with the line of its ACL.
     places = [stored.sources.get(Section.ACLS.part(acl, old + 1)) or source for old in range(len(rules))]
     places.insert(index, source)
-    lines = [place.rpartition(":")[2] for place in places]
+    lines = [split_source(place).line for place in places]
     known_lines = tuple(map(int, lines)) if all(map(str.isdecimal, lines)) else ()
     change = PolicyChange("acls", acl, (*rules[:index], rule, *rules[index:]), source, known_lines)
     _require_effect(change.applied(stored.topology), RuleId(acl, index))

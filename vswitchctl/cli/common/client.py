@@ -86,8 +86,10 @@ class Client(Transport):
         self, document: TopologyDocument | YamlFile, *, flows: bool = False, impact: bool = False
     ) -> PlanView:
         content = self.send("POST", "/topologies:plan", document, {"flows": flows, "impact": impact})
-        if not self._validate and (plan := read_object(content, PLAN_FIELDS)):
-            return cast("PlanView", plan)
+        if not self._validate:
+            plan = read_object(content, PLAN_FIELDS)
+            if plan:
+                return cast("PlanView", plan)
         from vswitchctl.model.views.plan import PlanView
 
         return self._parse(content, PlanView)
@@ -127,7 +129,8 @@ class Client(Transport):
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
         if wait is not None and wait > MAX_WRITE_WAIT and operation.state == "running":
-            *_, operation = operation, *self.events(operation.id, wait - MAX_WRITE_WAIT)
+            for progress in self.events(operation.id, wait - MAX_WRITE_WAIT):
+                operation = progress
             if operation.state == "failed":
                 raise ApplyError(
                     (
@@ -139,8 +142,10 @@ class Client(Transport):
         return operation
 
     def _parse_operation(self, content: bytes | str) -> OperationView:
-        if not self._validate and (operation := read_object(content, OPERATION_FIELDS)):
-            return cast("OperationView", operation)
+        if not self._validate:
+            operation = read_object(content, OPERATION_FIELDS)
+            if operation:
+                return cast("OperationView", operation)
         from vswitchctl.model.views.operations import OperationView
 
         return self._parse(content, OperationView)
@@ -385,8 +390,10 @@ class Client(Transport):
         self._check_release(request)
         migrating = set[str]()
         for step in self.stream("POST", "/evacuation", EvacuationProgress, request):
-            ended = step.phase in ("done", "failed")
-            migrating = migrating - {step.guest} if ended else migrating | {step.guest}
+            if step.phase in ("done", "failed"):
+                migrating.discard(step.guest)
+            else:
+                migrating.add(step.guest)
             yield step
         if migrating:
             raise self._disconnect_error()
@@ -395,7 +402,9 @@ class Client(Transport):
         """Check the daemon that receives a migration request. That daemon checks the source host."""
         from vswitchctl.model.views.inventory import HostView
 
-        for daemon in self.list("/hosts", HostView, host=".") if request.new_options() else ():
+        if not request.new_options():
+            return
+        for daemon in self.list("/hosts", HostView, host="."):
             request.check_release(daemon.name, daemon.version)
 
     @contextmanager

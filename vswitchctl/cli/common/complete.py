@@ -37,11 +37,15 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
     options = invocation(ctx)
     params = ctx.find_root().params
     options.url = params.get("url") or None
-    options.socket, options.token_file, options.ca_file = (
-        Path(params[name]) if params.get(name) else None for name in ("socket", "token_file", "ca_file")
-    )
+    options.socket = _optional_path(params.get("socket"))
+    options.token_file = _optional_path(params.get("token_file"))
+    options.ca_file = _optional_path(params.get("ca_file"))
     with Client(daemon_at(ctx)) as client:
         yield client
+
+
+def _optional_path(text: str | None) -> Path | None:
+    return Path(text) if text else None
 
 
 def _fetch_topologies(client: Client) -> Iterator[Document]:
@@ -69,18 +73,19 @@ def completing(
         from vswitchctl.errors import VswitchctlError
 
         matches: set[str] = set()
-        daemon = contextlib.ExitStack()
+        cleanup = contextlib.ExitStack()
         failures = (VswitchctlError, ValueError, KeyError, TypeError, OSError)
 
         def ask(client: Client) -> None:
-            with contextlib.suppress(*failures), daemon:
+            with contextlib.suppress(*failures), cleanup:
                 for document in documents(client):
                     matches.update(name for name in names(document) if name.startswith(incomplete))
 
         with contextlib.suppress(*failures):
             # Query the daemon in a thread, so that one timeout covers the DNS lookup and all requests.
             # Create the client first, so that its slow imports do not count towards the timeout.
-            thread = Thread(target=ask, args=(daemon.enter_context(_open_client(ctx)),), daemon=True)
+            client = cleanup.enter_context(_open_client(ctx))
+            thread = Thread(target=ask, args=(client,), daemon=True)
             thread.start()
             thread.join(SECONDS)
             if not thread.is_alive():

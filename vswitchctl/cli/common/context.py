@@ -104,10 +104,10 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
     try:
         return Settings(**{name: value for name, value in options.items() if value is not None})
     except ValidationError as error:
-        name, reason = error.errors()[0]["loc"][0], error.errors()[0]["msg"]
-        variable = PREFIX + str(name).upper()
+        first = error.errors()[0]
+        variable = PREFIX + str(first["loc"][0]).upper()
         raise UserError(
-            f"the setting {variable} is invalid: {reason}",
+            f"the setting {variable} is invalid: {first['msg']}",
             f"correct the setting in the environment or in the file {config_file.FILE}",
         ) from error
 
@@ -158,7 +158,7 @@ The CLI skips the slow import of pydantic if only these settings are configured.
 """
 
 
-def _socket_without_validation(asked: Invocation) -> Path | None:
+def _socket_without_validation(options: Invocation) -> Path | None:
     """Try to find the path of the local daemon's socket without the slow import of pydantic.
 
     Return None if the caller must load the full settings instead, for example for --host or a remote daemon.
@@ -172,13 +172,13 @@ def _socket_without_validation(asked: Invocation) -> Path | None:
         for name, text in os.environ.items()
         if name.lower().startswith(prefix)
     ]
-    if asked.json or asked.host or (asked.url and asked.socket is None):
+    if options.json or options.host or (options.url and options.socket is None):
         return None
     if not unchecked_names.issuperset(name for name, _ in variables):
         return None
     values = {name: text for name, text in variables if text}
-    socket_path = values.get("api_socket")
-    return asked.socket or Path(socket_path or f"{values.get('run_dir') or '/run/vswitchctl'}/api.sock")
+    run_dir = values.get("run_dir", "/run/vswitchctl")
+    return options.socket or Path(values.get("api_socket", f"{run_dir}/api.sock"))
 
 
 def daemon_at(ctx: typer.Context) -> Path | Remote:

@@ -69,15 +69,21 @@ class HostLogs(Generic[Entry]):
 
     def label(self, host: str) -> str:
         """Return the column that names the host in a line of output, or '' if there is only one host."""
-        return f"{host:<{max(map(len, self._hosts))}} " if len(self._hosts) > 1 else ""
+        if len(self._hosts) <= 1:
+            return ""
+        width = max(map(len, self._hosts))
+        return f"{host:<{width}} "
 
     def stored(self) -> list[tuple[str, Entry]]:
         """Return the entries of all hosts in the order of time. The entries of one host keep their order."""
         timed: list[tuple[datetime, str, Entry]] = []
         for host, entries in self._stored.items():
             # A clock can step back, and the note about lost events is dated now but comes first.
-            times = reversed(list(accumulate((entry.time for entry in reversed(entries)), min)))
-            timed += [(when, self._name(host), entry) for when, entry in zip(times, entries, strict=True)]
+            # Each entry is therefore sorted by the earliest time among itself and all later entries.
+            times = list(accumulate((entry.time for entry in reversed(entries)), min))
+            times.reverse()
+            for when, entry in zip(times, entries, strict=True):
+                timed.append((when, self._name(host), entry))
         return [(host, entry) for _, host, entry in sorted(timed, key=lambda item: item[0])]
 
     def follow(self, stream: Callable[[Client, Reconnect], Iterable[Entry]]) -> Iterator[tuple[str, Entry]]:
@@ -89,9 +95,11 @@ class HostLogs(Generic[Entry]):
             self._start(partial(self._follow_host, stream, host))
         if self._selected is None and CONNECTED_HOST not in self._hosts:
             self._start(partial(self._follow_new_hosts, stream))
-        while not isinstance(arrival := self._arrivals.get(), Exception):
+        while True:
+            arrival = self._arrivals.get()
+            if isinstance(arrival, Exception):
+                raise arrival
             yield arrival
-        raise arrival
 
     def _start(self, work: Callable[[], None]) -> None:
         def run() -> None:
@@ -109,8 +117,8 @@ class HostLogs(Generic[Entry]):
         try:
             with Client(self._daemon, host) as client:
                 for entry in stream(client, reconnect):
-                    if printed and (identity := _identity(entry)) in printed:
-                        printed.remove(identity)
+                    if printed and _identity(entry) in printed:
+                        printed.remove(_identity(entry))
                     else:
                         self._arrivals.put((self._name(host), entry))
         except NotFound as error:

@@ -25,7 +25,7 @@ def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
     """
     finished = threading.Event()
 
-    def tell() -> None:
+    def request_abort() -> None:
         while not finished.is_set():
             # The abort request fails if the migration has already ended or the daemon is down.
             # Ignore errors here, because the main thread reports the outcome of the migration.
@@ -33,7 +33,7 @@ def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
                 end()
             finished.wait(ABORT_RETRY_INTERVAL)
 
-    abort_thread = threading.Thread(target=tell, name="interrupt", daemon=True)
+    abort_thread = threading.Thread(target=request_abort, name="interrupt", daemon=True)
 
     def interrupted(_number: int, _frame: FrameType | None) -> None:
         signal.signal(signal.SIGINT, previous_handler)

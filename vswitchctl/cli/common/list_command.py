@@ -34,8 +34,11 @@ def add_list_command(group: typer.Typer, noun: str, description: str) -> None:
                 "the topology is given both as an argument and with --topology", "omit --topology"
             )
         selected = topology if topology_argument is None else topology_argument
-        arguments = [noun, *(["--json"] if json else [])]
-        arguments += [] if selected is None else [f"--topology={selected}"]
+        arguments = [noun]
+        if json:
+            arguments.append("--json")
+        if selected is not None:
+            arguments.append(f"--topology={selected}")
         root: Any = ctx.find_root()
         show = root.command.get_command(root, "show")
         with show.make_context("show", arguments, parent=root) as show_context:

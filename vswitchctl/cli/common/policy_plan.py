@@ -21,6 +21,7 @@ def plan_policy_change(client: Client, stored: TopologyDocument, change: PolicyC
     """Return the changes that setting or removing one ACL or group would cause."""
     prefix = f"{change.entity}/"
     sources = {key: place for key, place in stored.sources.items() if not f"{key}/".startswith(prefix)}
-    sources |= {} if change.value is None else change.sources
+    if change.value is not None:
+        sources |= change.sources
     changed = stored.model_copy(update={"topology": change.applied(stored.topology), "sources": sources})
     return client.plan(changed, impact=True)

@@ -64,7 +64,9 @@ def only_topology(client: Client, *, destroyed: bool = False) -> str:
     With `destroyed`, a topology also counts if its deletion is the latest change of the site, because
     `rollback` is then probably meant to bring it back.
     """
-    names = {*applied_names(client), *(view.topology for view in (client.changes(1) if destroyed else ()))}
+    names = set(applied_names(client))
+    if destroyed:
+        names.update(view.topology for view in client.changes(1))
     if not names:
         raise UserError("no topology is applied", "to apply one, run: vswitchctl apply FILE")
     if len(names) > 1:
@@ -127,7 +129,8 @@ def _declared_name(text: str, is_json: bool) -> str | None:
     name_lines = NAME_LINE.findall(text)
     if len(name_lines) > 1:
         return None
-    data = (read_json if is_json else read_yaml)(text, "topology").data
+    read = read_json if is_json else read_yaml
+    data = read(text, "topology").data
     if data is None:
         return name_lines[0][1] if name_lines else None
     name = data.get("name") if isinstance(data, dict) else None

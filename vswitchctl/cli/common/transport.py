@@ -140,7 +140,8 @@ class Transport:
         headers = _precondition_headers(parameters.pop("expected", None))
         content = b""
         if isinstance(body, YamlFile):
-            parameters["file"], content = body
+            parameters["file"] = body.name
+            content = body.content
             headers["Content-Type"] = "application/yaml"
         elif body is not None:
             content = body.model_dump_json(exclude_unset=True).encode()

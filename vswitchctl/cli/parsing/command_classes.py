@@ -102,7 +102,12 @@ class Command(TyperCommand):
 
     def _lacks_an_argument(self, args: list[str]) -> bool:
         words = split_words(args, declared_options(self))
-        given = sum(len(word.typed) - 1 if word.option == "--" else word.option is None for word in words)
+        given = 0
+        for word in words:
+            if word.option == "--":  # Everything after this separator is an argument.
+                given += len(word.typed) - 1
+            elif word.option is None:
+                given += 1
         return given < len(self._arguments)
 
     def invoke(self, ctx: Any) -> Any:

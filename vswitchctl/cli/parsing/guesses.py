@@ -104,30 +104,32 @@ ADVICE: Final = {
 }
 """The advice to print if the user types a command that vswitchctl does not have, such as `delete`."""
 
-SUBCOMMAND_ADVICE: Final = {
-    **{
-        (noun, verb): f"use: vswitchctl {noun} {right}"
-        for noun in ("acl", "group", "node")
-        for verbs, right in ((CREATE_VERBS, "set TOPOLOGY NAME FILE"), (DELETE_VERBS, "remove TOPOLOGY NAME"))
-        for verb in verbs
-        if verb not in ("set", "remove") and (noun, verb) != ("acl", "add")
-    },
-    **{
-        ("host", verb): "add the host to the topology file, and use: vswitchctl cluster invite NAME"
-        for verb in CREATE_VERBS
-    },
-    **{("host", verb): "to forget a removed host, use: vswitchctl host forget NAME" for verb in DELETE_VERBS},
-    **{("token", verb): "use: vswitchctl token create" for verb in ("add", "new")},
-    **{("token", verb): "to revoke a token, use: vswitchctl token revoke TOKEN" for verb in DELETE_VERBS},
-    **{
-        ("lab", verb): "to start a lab, use: vswitchctl lab up FILE"
-        for verb in (*CREATE_VERBS, "start", "deploy")
-    },
-    **{("lab", verb): "to delete a lab, use: vswitchctl lab down NAME" for verb in (*DELETE_VERBS, "stop")},
-    **{("vm", verb): _VIRSH for verb in (*CREATE_VERBS, *DELETE_VERBS, "start", "stop", "launch", "console")},
-    **{("vm", verb): ADVICE["move"] for verb in ("move", "migrate")},
-    **{("host", verb): ADVICE["drain"] for verb in ("drain", "evacuate")},
-}
+
+def _build_subcommand_advice() -> dict[tuple[str, str], str]:
+    advice = {}
+
+    def add(group: str, verbs: Collection[str], text: str) -> None:
+        for verb in verbs:
+            advice[group, verb] = text
+
+    for group in ("acl", "group", "node"):
+        add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE")
+        add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME")
+        del advice[group, "set"], advice[group, "remove"]  # These subcommands exist.
+    del advice["acl", "add"]
+    add("host", CREATE_VERBS, "add the host to the topology file, and use: vswitchctl cluster invite NAME")
+    add("host", DELETE_VERBS, "to forget a removed host, use: vswitchctl host forget NAME")
+    add("token", ("add", "new"), "use: vswitchctl token create")
+    add("token", DELETE_VERBS, "to revoke a token, use: vswitchctl token revoke TOKEN")
+    add("lab", (*CREATE_VERBS, "start", "deploy"), "to start a lab, use: vswitchctl lab up FILE")
+    add("lab", (*DELETE_VERBS, "stop"), "to delete a lab, use: vswitchctl lab down NAME")
+    add("vm", (*CREATE_VERBS, *DELETE_VERBS, "start", "stop", "launch", "console"), _VIRSH)
+    add("vm", ("move", "migrate"), ADVICE["move"])
+    add("host", ("drain", "evacuate"), ADVICE["drain"])
+    return advice
+
+
+SUBCOMMAND_ADVICE: Final = _build_subcommand_advice()
 """The advice to print if the user types a subcommand that does not exist, such as `vm start`."""
 
 
@@ -161,19 +163,20 @@ def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collectio
         return ["help", "show"]
     if verb in READ_VERBS:
         return ["show", plural, *rest[1:]]
-    if verb not in (*CREATE_VERBS, *DELETE_VERBS) and not (plural == "topologies" and verb in commands):
-        return ["show", plural, *rest]
     if plural == "topologies" and verb in commands:
         advice = f"use: vswitchctl {' '.join(rest)}"
     elif plural == "topologies" and verb in DELETE_VERBS:
         advice = _DESTROY
-    else:
+    elif verb in CREATE_VERBS or verb in DELETE_VERBS:
         advice = SUBCOMMAND_ADVICE.get((plural.removesuffix("s"), verb), _EDIT_FILE)
+    else:
+        return ["show", plural, *rest]
     raise UserError(f"there is no command '{noun} {verb}'", advice)
 
 
 def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
-    verb, *rest = arguments or [""]
+    verb = arguments[0] if arguments else ""
+    rest = arguments[1:]
     listing = GROUPS[group]
     if verb == "help":
         return ["help", group, *rest]
@@ -191,8 +194,14 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
 def _count_names(arguments: list[str]) -> int:
     """Count the arguments that are neither an option nor the value of an option."""
     with_value = ("-o", "--output", "--format", "--host", "--topology")
-    pairs = zip(["", *arguments], arguments, strict=False)
-    return sum(before not in with_value and (text == "-" or text[:1] != "-") for before, text in pairs)
+    count = 0
+    previous = ""
+    for text in arguments:
+        is_option = text.startswith("-") and text != "-"
+        if not is_option and previous not in with_value:
+            count += 1
+        previous = text
+    return count
 
 
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:

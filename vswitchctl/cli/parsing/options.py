@@ -46,12 +46,12 @@ class Word(NamedTuple):
 
 def declared_options(command: Any) -> dict[str, Any]:
     """Map every spelling of a command's options, such as `-y` and `--yes`, to the option."""
-    return {
-        spelling: param
-        for param in command.params
-        if param.param_type_name == "option"
-        for spelling in (*param.opts, *param.secondary_opts)
-    }
+    options = {}
+    for param in command.params:
+        if param.param_type_name == "option":
+            for spelling in (*param.opts, *param.secondary_opts):
+                options[spelling] = param
+    return options
 
 
 def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[Word]:
@@ -128,12 +128,14 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> tuple[list[str]
     formats = set[str]()
     for word in split_words(arguments, options):
         is_unknown = word.option not in options
-        if "--json" in options and (name := requested_format(word, options)):
-            formats.add(name)
+        data_format = requested_format(word, options) if "--json" in options else ""
+        advice = OPTION_ADVICE.get((command.name, word.option or ""))
+        if data_format:
+            formats.add(data_format)
             result.append("--json")
         elif is_unknown and takes_file and word.option in FILE_OPTIONS and word.value:
             result.append(word.value)
-        elif is_unknown and (advice := OPTION_ADVICE.get((command.name, word.option or ""))):
+        elif is_unknown and advice:
             raise UserError(f"{command.name} has no option {word.option}", advice)
         else:
             result += word.typed

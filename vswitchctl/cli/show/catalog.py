@@ -15,6 +15,7 @@ from vswitchctl.cli.show.cells import (
 )
 from vswitchctl.cli.show.noun import Noun, Reader
 from vswitchctl.model.entity_id import Section, split_entity
+from vswitchctl.model.identifiers import split_end, split_portgroup
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -75,15 +76,15 @@ def _interface_names(view: Any) -> Iterator[str]:
 
 
 def _nat_names(view: Any) -> Iterator[str]:
-    yield from (view.router, view.address, view.outside, view.interface, view.interface.partition(":")[0])
-    target = view.target.partition(":")[0]
+    yield from (view.router, view.address, view.outside, view.interface, split_end(view.interface).node)
+    target = split_end(view.target).node
     yield from (view.target, target, *target.split("/"), *view.networks)
 
 
 def _address_names(view: Any) -> Iterator[str]:
-    yield from (view.network, view.subnet, view.address, view.holder, view.holder.partition(":")[0])
+    yield from (view.network, view.subnet, view.address, view.holder, split_end(view.holder).node)
     if view.kind == "vm":
-        yield f"{view.network}/{view.holder.partition(':')[0]}"
+        yield f"{view.network}/{split_end(view.holder).node}"
 
 
 def _is_member_of_group(group: Any, interface: Any) -> bool:
@@ -91,10 +92,12 @@ def _is_member_of_group(group: Any, interface: Any) -> bool:
     return not {interface.name, reference, f"{reference}:{interface.mac}"}.isdisjoint(group.members)
 
 
+def _has_interface(vm: Any, topology: str, entity: str) -> bool:
+    return any(nic.topology == topology and nic.entity == entity for nic in vm.nics)
+
+
 def _is_nat_of_vm(vm: Any, entry: Any) -> bool:
-    return (entry.topology, Section.INTERFACES.id(entry.interface)) in {
-        (nic.topology, nic.entity) for nic in vm.nics
-    }
+    return _has_interface(vm, entry.topology, Section.INTERFACES.id(entry.interface))
 
 
 _ADDRESS_COLUMNS: Final = (
@@ -199,9 +202,7 @@ CATALOG: Final[dict[str, Noun]] = {
         names=_vm_names,
         related={
             "nics": lambda vm, nic: any(nic is own_nic for own_nic in vm.nics),
-            "interfaces": lambda vm, view: (
-                (view.topology, view.entity) in {(nic.topology, nic.entity) for nic in vm.nics}
-            ),
+            "interfaces": lambda vm, view: _has_interface(vm, view.topology, view.entity),
             "nat": _is_nat_of_vm,
         },
     ),
@@ -224,8 +225,8 @@ CATALOG: Final[dict[str, Noun]] = {
         names=_node_names,
         related={
             "interfaces": lambda node, interface: interface.node == node.name,
-            "links": lambda node, link: node.name in (link.a.partition(":")[0], link.b.partition(":")[0]),
-            "nat": lambda node, entry: entry.interface.partition(":")[0] == node.name,
+            "links": lambda node, link: node.name in (split_end(link.a).node, split_end(link.b).node),
+            "nat": lambda node, entry: split_end(entry.interface).node == node.name,
         },
     ),
     "interfaces": Noun(
@@ -278,7 +279,7 @@ CATALOG: Final[dict[str, Noun]] = {
         _create_reader("/portgroups"),
         ("name", "topology", "tenant", "policy", "interfaces", "source"),
         cells={"interfaces": lambda group: len(group.interfaces)},
-        names=lambda group: (group.name, group.name.partition("/")[2]),
+        names=lambda group: (group.name, split_portgroup(group.name).portgroup),
         related={"interfaces": lambda group, interface: interface.name in group.interfaces},
     ),
     "qos": Noun(
@@ -292,8 +293,19 @@ CATALOG: Final[dict[str, Noun]] = {
         "NAT entry",
         _create_reader("/nat"),
         (
-            *("router", "topology", "kind", "outside", "address", "port", "target", "inside"),
-            *("check", "affinity", "state", "health", "source"),
+            "router",
+            "topology",
+            "kind",
+            "outside",
+            "address",
+            "port",
+            "target",
+            "inside",
+            "check",
+            "affinity",
+            "state",
+            "health",
+            "source",
         ),
         optional=("port", "inside", "check", "affinity"),
         cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},

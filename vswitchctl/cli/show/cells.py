@@ -45,13 +45,14 @@ def settings_text(settings: BaseModel) -> str:
     An example result is 'max_rate in=10mbit out=20mbit, dscp 46'.
     """
     data: dict[str, Any] = settings.model_dump(mode="json", exclude_defaults=True, exclude={"description"})
-    texts = (
-        " ".join(f"{key}={item}" for key, item in value.items())
-        if isinstance(value, dict)
-        else plain_text(value)
-        for value in data.values()
-    )
-    return ", ".join(f"{key} {text}" for key, text in zip(data, texts, strict=True))
+    texts = []
+    for name, value in data.items():
+        if isinstance(value, dict):
+            text = " ".join(f"{key}={item}" for key, item in value.items())
+        else:
+            text = plain_text(value)
+        texts.append(f"{name} {text}")
+    return ", ".join(texts)
 
 
 def generation_text(view: TopologyView) -> object:
@@ -79,4 +80,7 @@ def vm_status(view: Any) -> object:
     Return 'not declared' if none of the NICs is in a topology.
     """
     statuses = [nic.status for nic in view.nics if nic.status is not None]
-    return min(statuses, key=lambda status: status == "in-sync", default="not declared")
+    for status in statuses:
+        if status != "in-sync":
+            return status
+    return statuses[0] if statuses else "not declared"

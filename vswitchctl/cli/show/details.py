@@ -11,6 +11,7 @@ from vswitchctl.cli.show.cells import cell
 from vswitchctl.cli.show.noun import topologies_of
 from vswitchctl.cli.show.tables import health_of, json_of, print_objects
 from vswitchctl.errors import UserError
+from vswitchctl.model.entity_id import entity_id
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -86,7 +87,7 @@ def print_topology(site: Site, name: str, json: bool) -> None:
 def _command_for(match: Match) -> str:
     """Return a `vswitchctl show` command line that selects the given object unambiguously."""
     view = match.view
-    name = getattr(view, "uuid", "") or next(iter(CATALOG[match.plural].names(view)))
+    name = getattr(view, "uuid", "") or CATALOG[match.plural].primary_name(view)
     prefix = f"{view.topology}/" if getattr(view, "topology", "") else ""
     is_per_host = match.plural in ("vms", "bridges", "ports", "links") and view.host
     return f"vswitchctl show {match.plural} {prefix}{name}" + (f" --host {view.host}" if is_per_host else "")
@@ -111,15 +112,14 @@ def _source(site: Site, match: Match) -> str | None:
         wanted = {(view.topology, view.entity)}
     elif match.plural in ENTITY_SECTIONS:
         topologies = topologies_of(view) or list(getattr(view, "applied", {}))
-        wanted = {(topology, f"{ENTITY_SECTIONS[match.plural]}/{view.name}") for topology in topologies}
+        wanted = {(topology, entity_id(ENTITY_SECTIONS[match.plural], view.name)) for topology in topologies}
     else:
         return None
-    sources = (
-        entity.source
-        for topology in sorted({topology for topology, _ in wanted})
-        for entity in site.client.topology(topology).entities
-        if (topology, entity.entity) in wanted and entity.source
-    )
+    sources = []
+    for topology in sorted({topology for topology, _ in wanted}):
+        for entity in site.client.topology(topology).entities:
+            if (topology, entity.entity) in wanted and entity.source:
+                sources.append(entity.source)
     return ", ".join(dict.fromkeys(sources)) or None
 
 
@@ -157,7 +157,7 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
     """Return the fields to print for an object, starting with its name and ending with its 'file:line'."""
     noun = CATALOG[match.plural]
     view = match.view
-    fields: dict[str, object] = {"name": next(iter(noun.names(view))), **dict(view)}
+    fields: dict[str, object] = {"name": noun.primary_name(view), **dict(view)}
     if match.plural == "vms":
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}

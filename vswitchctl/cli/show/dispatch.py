@@ -17,7 +17,7 @@ from vswitchctl.cli.show.details import Match, print_matches, print_topology
 from vswitchctl.cli.show.nouns import NOUNS
 from vswitchctl.cli.show.tables import json_of, print_objects
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import Section, split_entity
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -136,12 +136,10 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
     elif name is not None:
         raise suggestions.unknown_noun(word, name)
     else:
-        names = [
-            object_name
-            for plural in (*SEARCH_ORDER[0], *SEARCH_ORDER[1])
-            for view in _read_if_available(site, plural)
-            for object_name in CATALOG[plural].all_names(view)
-        ]
+        names = []
+        for plural in (*SEARCH_ORDER[0], *SEARCH_ORDER[1]):
+            for view in _read_if_available(site, plural):
+                names += CATALOG[plural].all_names(view)
         raise suggestions.unknown_word(word, names)
 
 
@@ -154,13 +152,16 @@ def _search_all(site: Site, name: str) -> list[Match]:
     # If both libvirt and the topology describe a VM, show libvirt's data, which is more detailed.
     if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
         vms = _search(site, "vms", name)
-        nics = {(nic.topology, nic.entity.partition(":")[0]) for vm in vms for nic in vm.view.nics}
-        others = (
+        vm_nodes = set[tuple[str, str]]()
+        for vm in vms:
+            for nic in vm.view.nics:
+                if Section.INTERFACES.has(nic.entity):
+                    vm_nodes.add((nic.topology, split_entity(nic.entity).node))
+        others = [
             match
             for match in matches
-            if match.plural != "nodes"
-            or (match.view.topology, Section.INTERFACES.id(match.view.name)) not in nics
-        )
+            if match.plural != "nodes" or (match.view.topology, match.view.name) not in vm_nodes
+        ]
         return [*others, *vms]
     return matches
 

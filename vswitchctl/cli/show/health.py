@@ -54,10 +54,8 @@ class HealthIndex:
 def _works_without(view: Any, part: HealthView) -> bool:
     """Check whether an object, such as a network, still partly works after a component has failed."""
     entity = getattr(view, "entity", "")
-    has_many_parts = isinstance(view, HostView | TopologyView) or split_entity(entity).section in (
-        "networks",
-        "routers",
-    )
+    is_network_or_router = split_entity(entity).section in ("networks", "routers")
+    has_many_parts = isinstance(view, HostView | TopologyView) or is_network_or_router
     return has_many_parts and part.kind != "switch"
 
 
@@ -78,7 +76,10 @@ def _keys_of_part(part: HealthView) -> Iterator[_Key]:
     if part.kind == "vm-interface":
         node = split_entity(part.entity).node
         yield "entity", part.topology, Section.NODES.id(node)
-    for network in {*part.networks, *(blockage.network for blockage in part.blocks if part.kind == "vlan")}:
+    networks = set(part.networks)
+    if part.kind == "vlan":
+        networks.update(blockage.network for blockage in part.blocks)
+    for network in networks:
         yield "entity", part.topology, Section.NETWORKS.id(network)
 
 

@@ -70,7 +70,8 @@ def lease_state(address: str, part: HealthView | None) -> LeaseState:
     # Ignore faults that do not affect this DHCP lease, such as an IPv6 fault for an IPv4 lease.
     for blockage in part.blocks:
         if blockage.ip_version:
-            return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"
+            ip_version = 6 if ":" in address else 4
+            return "not taken" if blockage.ip_version == ip_version else "taken"
         if blockage.larger_than:
             return "taken"
     return "not taken" if part.health is Health.DOWN else "unknown"

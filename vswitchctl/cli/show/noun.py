@@ -49,15 +49,21 @@ class Noun:
         """Check whether `show` needs an extra API request to fill the table's health column."""
         return "health" in self.columns and not self.is_table
 
+    def primary_name(self, view: Any) -> str:
+        return next(iter(self.names(view)))
+
     def all_names(self, view: Any) -> list[str]:
         """Return all names of an object, in both forms: 'NAME' and 'TOPOLOGY/NAME'."""
         names = [name for name in self.names(view) if name]
-        return [*names, *(f"{topology}/{name}" for topology in topologies_of(view) for name in names)]
+        qualified_names = []
+        for topology in topologies_of(view):
+            qualified_names += [f"{topology}/{name}" for name in names]
+        return names + qualified_names
 
     def select(self, views: Iterable[Any], name: str) -> list[Any]:
         """Return the objects with the given name. Prefer matches by primary name to matches by alias."""
         matches = [view for view in views if name in self.all_names(view)]
-        exact = [view for view in matches if name == next(iter(self.names(view)))]
+        exact = [view for view in matches if name == self.primary_name(view)]
         return matches if self.is_table else exact or matches
 
 

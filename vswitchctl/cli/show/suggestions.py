@@ -53,9 +53,11 @@ def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
     """Return the advice for an unknown name: a similar object name, or a list of the existing names."""
     from vswitchctl.topology.similar_names import list_some, nearest
 
-    usual_names = list(dict.fromkeys(next(iter(noun.names(view))) for view in views))
-    all_names = dict.fromkeys([*usual_names, *(alias for view in views for alias in noun.all_names(view))])
-    similar = nearest(name, all_names)
+    usual_names = list(dict.fromkeys(noun.primary_name(view) for view in views))
+    all_names = list(usual_names)
+    for view in views:
+        all_names += noun.all_names(view)
+    similar = nearest(name, dict.fromkeys(all_names))
     if similar:
         return f"did you mean '{similar}'?"
     return f"choose from {list_some(usual_names)}" if usual_names else "no objects of this kind exist yet"
@@ -69,8 +71,6 @@ def missing_hosts_text(site: Site) -> str:
     from vswitchctl.topology.similar_names import list_some
 
     hosts = sorted(site.missing_hosts.keys() - {"*"})
-    return (
-        f" (the search may be incomplete, because these hosts did not reply: {list_some(hosts)})"
-        if hosts
-        else ""
-    )
+    if not hosts:
+        return ""
+    return f" (the search may be incomplete, because these hosts did not reply: {list_some(hosts)})"

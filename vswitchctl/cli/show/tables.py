@@ -27,7 +27,8 @@ def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthVi
         return view  # type: ignore[no-any-return]
     if not noun.has_health:
         return None
-    return (site.host_health if noun.label == "host" else site.health).health_of(view, topology)
+    index = site.host_health if noun.label == "host" else site.health
+    return index.health_of(view, topology)
 
 
 def json_of(site: Site, noun: Noun, view: Any, topology: str = "") -> dict[str, object]:
@@ -52,16 +53,19 @@ def print_objects(
         return
     health = [health_of(site, noun, view, topology) for view in views]
     names = [name for name in noun.columns if name not in without]
-    if "host" not in names and len({getattr(view, "host", "") for view in views} - {""}) > 1:
+    hosts = {getattr(view, "host", "") for view in views} - {""}
+    if "host" not in names and len(hosts) > 1:
         names.insert(0, "host")
-    columns = {
-        name: [cell(part and part.health) for part in health]
-        if name == "health"
-        else [cell(noun.cells.get(name, attrgetter(name))(view)) for view in views]
-        for name in names
-    }
     optional = {"health", *noun.optional}
-    columns = {name: cells for name, cells in columns.items() if name not in optional or any(cells)}
+    columns = {}
+    for name in names:
+        if name == "health":
+            cells = [cell(part and part.health) for part in health]
+        else:
+            value_of = noun.cells.get(name, attrgetter(name))
+            cells = [cell(value_of(view)) for view in views]
+        if name not in optional or any(cells):
+            columns[name] = cells
     print_table([name.replace("_", " ").upper() for name in columns], zip(*columns.values(), strict=True))
     _print_status_reasons(views)
     _print_health_reasons(health)
@@ -74,10 +78,11 @@ def _print_status_reasons(views: Sequence[Any]) -> None:
     from rich.text import Text
 
     labels_by_reason: dict[tuple[str, str], list[str]] = {}
-    for view in (part for whole in views for part in getattr(whole, "nics", (whole,))):
-        if getattr(view, "status", None) and view.reason:
-            label = getattr(view, "entity", None) or view.name
-            labels_by_reason.setdefault((view.status, view.reason), []).append(label)
+    for view in views:
+        for part in getattr(view, "nics", (view,)):  # A VM has a status for each of its NICs.
+            if getattr(part, "status", None) and part.reason:
+                label = getattr(part, "entity", None) or part.name
+                labels_by_reason.setdefault((part.status, part.reason), []).append(label)
     terminal = console()
     for (status, reason), labels in labels_by_reason.items():
         named = labels if len(labels) <= MAX_NAMED else labels[:1]

@@ -151,8 +151,10 @@ def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
 
 
 def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
-    next_hops = (route.next_hop for route in host.default_routes)
-    return next((next_hop for next_hop in next_hops if next_hop is not None and next_hop in subnet), None)
+    for route in host.default_routes:
+        if route.next_hop is not None and route.next_hop in subnet:
+            return route.next_hop
+    return None
 
 
 def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
@@ -161,9 +163,15 @@ def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | Non
     Use the host's default gateway if it is in the subnet. Otherwise, if the subnet is on a Linux bridge such
     as virbr0, assume that the host itself is the gateway.
     """
-    bridges = (interface for interface in host.interfaces if interface.kind == "bridge")
-    own_addresses = (address.ip for bridge in bridges for address in bridge.addresses if address.ip in subnet)
-    return _router_in(subnet, host) or next(own_addresses, None)
+    router = _router_in(subnet, host)
+    if router is not None:
+        return router
+    for interface in host.interfaces:
+        if interface.kind == "bridge":
+            for address in interface.addresses:
+                if address.ip in subnet:
+                    return address.ip
+    return None
 
 
 def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork) -> IPv4Address | None:
@@ -175,8 +183,11 @@ def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork
         return None
     used = {next_hop, *host.neighbours, *(address.ip for address in host.addresses)}
     used.update(route.next_hop for route in host.routes if route.next_hop is not None)
-    candidates = (subnet[number] for number in range(subnet.num_addresses - 1 - TOP_ADDRESSES, 0, -1))
-    return next((address for address in candidates if address not in used), None)
+    highest = subnet.num_addresses - 1 - TOP_ADDRESSES
+    for number in range(highest, 0, -1):
+        if subnet[number] not in used:
+            return subnet[number]
+    return None
 
 
 def _check_addresses(

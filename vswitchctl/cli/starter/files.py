@@ -36,7 +36,9 @@ def check_text(text: str) -> None:
     """Raise UserError if the generated topology has an error or a warning."""
     from vswitchctl.topology.load import load_text
 
-    for finding in load_text(text, "yaml").findings[:1]:
+    findings = load_text(text, "yaml").findings
+    if findings:
+        finding = findings[0]
         raise UserError(
             f"these options would produce a topology file with an error at {finding.path}: {finding.message}",
             finding.remedy,

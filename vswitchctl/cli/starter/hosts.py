@@ -46,7 +46,9 @@ def choose_hosts(
     checks = []
     if not request.hosts and len(names) < 2:
         names = names or list(filter(is_name, [own_name]))
-        examples = [name for name in EXAMPLE_HOSTS if name not in names][len(names) - 3 :]
+        unused_examples = [name for name in EXAMPLE_HOSTS if name not in names]
+        missing_count = len(EXAMPLE_HOSTS) - len(names)
+        examples = unused_examples[-missing_count:]
         names += examples
         checks.append(
             f"No cluster was found, so these host names are only examples: {', '.join(examples)}. Form "
@@ -88,8 +90,11 @@ def _own_address(request: Request, host: HostNetwork) -> str:
     The option --underlay names that device. Without the option, the device of the default route is used.
     """
     devices = [request.underlay] if request.underlay else [route.device for route in host.default_routes]
-    interfaces = filter(None, map(host.interface, devices))
-    return next((str(address) for interface in interfaces for address in interface.addresses), "")
+    for device in devices:
+        interface = host.interface(device)
+        if interface is not None and interface.addresses:
+            return str(interface.addresses[0])
+    return ""
 
 
 def _with_prefix(address: str, host: HostNetwork) -> str:

@@ -109,7 +109,8 @@ def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outsi
         return example_outside(host)
     if uplink.lan_device:
         return choose_outside(request, host, uplink.lan_device)
-    for route in host.default_routes[:1]:
+    if host.default_routes:
+        route = host.default_routes[0]
         outside = choose_outside(request, host, route.device)
         if outside is not None:
             check = (
@@ -130,7 +131,8 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
     reason = "this host has no free NIC with a carrier"
     if request.template is Template.OVERLAY:
         return reason
-    for route in host.default_routes[:1]:
+    if host.default_routes:
+        route = host.default_routes[0]
         interface = host.interface(route.device)
         if interface is not None:
             return f"{reason}, and {obstacle(interface, host)}"

@@ -85,8 +85,11 @@ def is_device_name(text: str) -> bool:
 def parse_hosts(values: Sequence[str]) -> dict[str, str]:
     """Parse the values of --hosts. Each value is a comma-separated list of NAME or NAME=ADDRESS."""
     hosts: dict[str, str] = {}
-    for entry in (entry.strip() for value in values for entry in value.split(",")):
-        name, equals, address = entry.partition("=")
+    entries = []
+    for value in values:
+        entries += value.split(",")
+    for entry in entries:
+        name, equals, address = entry.strip().partition("=")
         if not is_name(name):
             raise UserError(f"--hosts: '{name}' is not a valid host name", NAME_RULE)
         if name in hosts:

@@ -63,7 +63,8 @@ def render(proposal: Proposal, *, with_schema: bool) -> str:
         _single_host_nodes(proposal) if proposal.request.template is Template.NAT else _site_nodes(proposal),
         [NAT_ACLS if proposal.request.template is Template.NAT else SITE_ACLS],
     )
-    return "\n\n".join(filter(None, map("\n".join, sections))) + "\n"
+    paragraphs = ["\n".join(lines) for lines in sections]
+    return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
 
 
 def _quote(text: str) -> str:
@@ -114,7 +115,8 @@ def _hosts(proposal: Proposal) -> Iterator[str]:
         yield "hosts:"
         underlay = f", underlay: {_quote(request.underlay)}" if request.underlay else ""
         for name, address in addresses.items():
-            yield f"  {_quote(name)}: {{address: {_quote(address) if ':' in address else address}{underlay}}}"
+            value = _quote(address) if ":" in address else address
+            yield f"  {_quote(name)}: {{address: {value}{underlay}}}"
 
 
 def _mtu_setting(proposal: Proposal) -> dict[str, str]:

@@ -81,32 +81,26 @@ def obstacle(interface: HostInterface, host: HostNetwork) -> str:
     return ""
 
 
-def _reason_unusable(interface: HostInterface, host: HostNetwork) -> str:
+def _reason_unusable(interface: HostInterface, host: HostNetwork) -> str:  # noqa: PLR0911
     name = interface.name
     has_ports = any(port.master == name for port in host.interfaces)
-    reasons = (
-        (
-            not is_device_name(name),
-            f"the device name {name} is not valid in a topology file",
-        ),
-        (interface.owned, f"the device {name} belongs to vswitchctl"),
-        (not interface.ethernet, f"the device {name} is not an Ethernet device"),
-        (
-            interface.wireless,
-            f"the device {name} is a Wi-Fi device, which cannot send from other MAC addresses",
-        ),
-        (interface.master, f"the device {name} is a port of {interface.master}"),
-        (
-            interface.kind not in UPLINK_KINDS,
-            f"the device {name} is of the unsupported kind '{interface.kind}'",
-        ),
-        (interface.kind == "bridge" and not has_ports, f"the device {name} is a Linux bridge without ports"),
-        (
-            interface.upper_kinds - {"vlan"},
-            f"the device {name} is the parent of a macvlan, macvtap or ipvlan device",
-        ),
-    )
-    return next((reason for applies, reason in reasons if applies), "")
+    if not is_device_name(name):
+        return f"the device name {name} is not valid in a topology file"
+    if interface.owned:
+        return f"the device {name} belongs to vswitchctl"
+    if not interface.ethernet:
+        return f"the device {name} is not an Ethernet device"
+    if interface.wireless:
+        return f"the device {name} is a Wi-Fi device, which cannot send from other MAC addresses"
+    if interface.master:
+        return f"the device {name} is a port of {interface.master}"
+    if interface.kind not in UPLINK_KINDS:
+        return f"the device {name} is of the unsupported kind '{interface.kind}'"
+    if interface.kind == "bridge" and not has_ports:
+        return f"the device {name} is a Linux bridge without ports"
+    if interface.upper_kinds - {"vlan"}:
+        return f"the device {name} is the parent of a macvlan, macvtap or ipvlan device"
+    return ""
 
 
 def _is_free(interface: HostInterface, template: Template, host: HostNetwork) -> bool:

@@ -10,6 +10,7 @@ from typing import Final
 
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.identifiers import split_qualified_name
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.capture import CaptureRequest
 from vswitchctl.observation.capture.local_host import LocalCapture
@@ -48,6 +49,7 @@ class CaptureSession:
         self._connect = connect
         self._request = request
         self._remotes: dict[str, RemoteCapture] = {}
+        self._topology_name = split_qualified_name(target.name).topology
         self._stored: Stored | None = None
 
     def start(self) -> None:
@@ -57,7 +59,8 @@ class CaptureSession:
         self.local.start()
         for remote in self._remotes.values():
             remote.started.wait()  # Each step of a connection attempt has its own timeout.
-        if target.host in self._remotes and (error := self._remotes[target.host].error):
+        error = self._remotes[target.host].error if target.host in self._remotes else None
+        if error:
             raise type(error)(f"cannot capture on host '{target.host}': {error.message}", error.remedy)
         if self._connect and not self.stream.hosts:
             self.stream.note(
@@ -77,7 +80,10 @@ class CaptureSession:
     def run(self) -> None:
         """Follow the endpoint until the capture ends."""
         deadline = time.monotonic() + (self._request.seconds or inf)
-        while not self.stream.stopping.is_set() and (remaining := deadline - time.monotonic()) > 0:
+        while not self.stream.stopping.is_set():
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                break
             self.stream.stopping.wait(min(CHECK_INTERVAL, remaining))
             self._follow_topology()
             self.local.refresh()
@@ -89,7 +95,7 @@ class CaptureSession:
         name = self.stream.endpoint
         try:
             intent = self._store.read()
-            stored = intent.get(name.partition("/")[0])
+            stored = intent.get(self._topology_name)
             if stored is not self._stored:
                 self._stored = stored
                 self.local.target = find_target(intent, name, self._loop.host)
@@ -103,11 +109,13 @@ class CaptureSession:
         was_known = host in self._remotes
         self._connect_hosts()
         remote = self._remotes.get(host)
-        if remote:
-            if not was_known:
-                remote.warn("the endpoint arrived before the capture was connected to the host")
-            elif failure := remote.error:
-                remote.warn(str(failure))
+        if remote is None:
+            return
+        failure = remote.error
+        if not was_known:
+            remote.warn("the endpoint arrived before the capture was connected to the host")
+        elif failure:
+            remote.warn(str(failure))
 
     def stop(self) -> None:
         """End the capture on all hosts, and wait for their last packets."""

@@ -11,7 +11,7 @@ from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move
@@ -49,13 +49,11 @@ class Target:
         observed = loop.domains.read()
         last_pass = loop.snapshot().last_pass
         vms = [vm for vm in observed.domains if self.nic.domain in (vm.name, vm.uuid)]
-        nics = [
-            nic
-            for vm in vms
-            if vm.active and vm.uri not in observed.silent
-            for nic in vm.interfaces
-            if nic.mac == self.nic.mac
-        ]
+        mac = self.nic.mac
+        nics = []
+        for vm in vms:
+            if vm.active and vm.uri not in observed.silent:
+                nics += [nic for nic in vm.interfaces if nic.mac == mac]
         if nics and nics[0].type not in TAP_INTERFACE_TYPES:
             raise UserError(
                 f"cannot capture '{self.name}', because a NIC of type '{nics[0].type}' has no TAP device",
@@ -72,7 +70,7 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
     """Return the interface with a name such as 'web1' or 'shop/web1:eth0'. Raises NotFound and UserError."""
     stored, end = _find_interface(intent, text)
     topology = stored.topology
-    (node_name, interface) = split_end(end)
+    node_name, interface = split_end(end)
     name = f"{topology.name}/{end}"
     node = topology.nodes[node_name]
     host = placement(topology).get(node_name) or stored.home or local_host
@@ -91,12 +89,7 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
 
 
 def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
-    matches = vm_endpoints(intent, text) or [
-        (stored, end)
-        for stored, node in named_nodes(intent, text)
-        for end in _list_interfaces(stored, node)
-        if text.rpartition("/")[2] in (node, end)
-    ]
+    matches = vm_endpoints(intent, text) or _match_declared_interfaces(intent, text)
     if not matches:
         ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
         names = ends if ":" in text else {split_end(end).node for end in ends}
@@ -115,6 +108,17 @@ def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
     if len(choices) > 1:
         raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")
     return by_name[choices[0]]
+
+
+def _match_declared_interfaces(intent: Intent, text: str) -> list[tuple[Stored, str]]:
+    """Return the interface that the text names, or all interfaces of the node that it names."""
+    name = split_qualified_name(text).name
+    matches = []
+    for stored, node in named_nodes(intent, text):
+        for end in _list_interfaces(stored, node):
+            if name in (node, end):
+                matches.append((stored, end))
+    return matches
 
 
 def _list_interfaces(stored: Stored, name: str) -> list[str]:

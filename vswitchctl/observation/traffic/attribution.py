@@ -9,6 +9,7 @@ from typing import Any, Final, Literal
 
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.entity_id import Section, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
 from vswitchctl.model.state.conntrack import FROM_PORT
 from vswitchctl.model.state.intent import Stored
@@ -53,11 +54,13 @@ class Attribution:
         holders = self._holders.get(address, {})
         if interface is None:
             return ""
+        if interface.network in holders:
+            return holders[interface.network]
         router = self._routers.get(interface.network)
-        routed = (
-            peer for network, peer in holders.items() if router and self._routers.get(network) == router
-        )
-        return holders.get(interface.network) or next(routed, "")
+        for network, peer in holders.items():
+            if router and self._routers.get(network) == router:
+                return peer
+        return ""
 
     def of_connection(self, connection: ConnectionView) -> ObservedTraffic:
         """Describe a conntrack entry."""
@@ -113,10 +116,12 @@ class Attribution:
         to_address = headers.get("nw_dst") or headers.get("ipv6_dst") or headers.get("arp_tpa", "")
         port = headers.get(f"{protocol}_dst") or headers.get("tp_dst")
         direction = _DIRECTIONS.get(drop.table)
-        source = drop.entered if self._topology.interface(drop.entered) else ""
-        source = drop.interface if direction == "out" else source
+        if direction == "out":
+            source = drop.interface
+        else:
+            source = drop.entered if self._topology.interface(drop.entered) else ""
         to = drop.interface if direction == "in" else self._find_peer(source, to_address)
-        node = self._topology.nodes.get((source or to).partition(":")[0])
+        node = self._topology.nodes.get(split_end(source or to).node)
         return ObservedTraffic(
             topology=drop.topology, generation=self._stored.generation,
             tenant=getattr(node, "tenant", drop.tenant),

@@ -38,7 +38,8 @@ def test_the_count_ends_a_capture_within_a_batch() -> None:
 
 
 def test_a_slow_client_is_told_how_many_packets_it_missed() -> None:
-    stream, record = CaptureStream("shop/web1:eth0", CaptureRequest()), build_record(65536 - 16)
+    stream = CaptureStream("shop/web1:eth0", CaptureRequest())
+    record = build_record(65536 - 16)
     capacity = MAX_BUFFER_BYTES // len(record)
     for _ in range(capacity + 7):
         stream.add_packets([record])
