@@ -60,7 +60,9 @@ def _edited_group_warnings(
         return side.model_copy(update={"group": f"former {side.group}"}) if side.group in edited else side
 
     groups = {**topology.groups, **{f"former {name}": before.groups[name] for name in edited}}
-    for placed in (one for one in holding if one.text in stored):
+    for placed in holding:
+        if placed.text not in stored:
+            continue
         sides = {key: with_former_group(getattr(placed.assertion, key)) for key in ("from", "to")}
         former = placed.assertion.model_copy(update=sides)
         if former == placed.assertion:

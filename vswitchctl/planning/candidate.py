@@ -42,7 +42,10 @@ def compile_candidate(
     if name in desired.faults:
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
     broken = desired.faults.keys() - loop.snapshot().last_pass.desired.faults.keys()
-    if broken and (broken := broken - compile_host(stored, ovs, netlink).faults.keys()):
+    if broken:
+        # A topology that fails without the proposal too is not broken by it.
+        broken -= compile_host(stored, ovs, netlink).faults.keys()
+    if broken:
         broken_name = min(broken)
         raise InternalError(
             (

@@ -49,7 +49,7 @@ class ClusterOperations:
         self.moment = operations.moment
         self._database = reporting
         self._lock = threading.Lock()
-        self._spread: OrderedDict[str, _AffectedHosts] = OrderedDict()
+        self._affected: OrderedDict[str, _AffectedHosts] = OrderedDict()
 
     def begin(
         self,
@@ -80,37 +80,39 @@ class ClusterOperations:
         view = self._operations.begin("destroy", stored.topology.name, stored.generation, since)
         return self._follow(view, _AffectedHosts(frozenset(), stored.hosts - {self._host}, here=True))
 
-    def _follow(self, view: OperationView, spread: _AffectedHosts) -> OperationView:
-        if not spread.hosts | spread.left:
+    def _follow(self, view: OperationView, affected: _AffectedHosts) -> OperationView:
+        if not affected.hosts | affected.left:
             return view
         with self._lock:
-            self._spread[view.id] = spread
-            while len(self._spread) > MAX_OPERATIONS:
-                self._spread.popitem(last=False)
+            self._affected[view.id] = affected
+            while len(self._affected) > MAX_OPERATIONS:
+                self._affected.popitem(last=False)
         return self.get(view.id)
 
     def get(self, operation_id: str) -> OperationView:
         """Return the current state of an operation on all hosts. Raises NotFound and Unreachable."""
         view = self._operations.get(operation_id)
-        spread = self._spread.get(operation_id)
-        return view if spread is None else self._combine(view, spread, self._database.reports(view.topology))
+        affected = self._affected.get(operation_id)
+        if affected is None:
+            return view
+        return self._combine(view, affected, self._database.reports(view.topology))
 
-    def _combine(self, own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
+    def _combine(self, own: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
         """Combine the progress of all hosts. A host that a later change has removed will never report."""
-        unreported = spread.hosts - reports.keys()
+        unreported = affected.hosts - reports.keys()
         if unreported:
             stored = self._database.read().get(own.topology)
             if stored is None or stored.generation > own.generation:
                 removed = unreported - (stored.hosts if stored else frozenset())
-                spread = replace(spread, hosts=spread.hosts - removed, left=spread.left | removed)
-        return _combine_progress(own, spread, reports)
+                affected = replace(affected, hosts=affected.hosts - removed, left=affected.left | removed)
+        return _combine_progress(own, affected, reports)
 
     def is_here_alone(self, operation_id: str) -> bool:
         """Check whether an operation, such as an apply, affects only the local host.
 
         A local operation does not wait for other hosts, and its progress can be read without blocking.
         """
-        return operation_id not in self._spread
+        return operation_id not in self._affected
 
     def at_end(self, operation_id: str, call: Callable[[], None]) -> AbstractContextManager[None]:
         """Register a callback for the end of an operation on this host. See `Operations.at_end`."""
@@ -118,51 +120,58 @@ class ClusterOperations:
 
     def wait(self, operation_id: str, seen: OperationView | None, timeout: float) -> OperationView:
         """Wait at most `timeout` seconds for an operation to progress on any host, and return its state."""
-        spread = self._spread.get(operation_id)
-        if spread is None:
+        affected = self._affected.get(operation_id)
+        if affected is None:
             return self._operations.wait(operation_id, seen, timeout)
         deadline = time.monotonic() + timeout
         while True:
             local_view = self._operations.get(operation_id)
             reports = self._database.reports(local_view.topology)
-            view = self._combine(local_view, spread, reports)
+            view = self._combine(local_view, affected, reports)
             remaining = deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
                 return view
-            if spread.here and local_view.state not in FINISHED:
+            if affected.here and local_view.state not in FINISHED:
                 self._operations.wait(operation_id, local_view, remaining)
             else:
                 self._database.wait_reports(local_view.topology, reports, remaining)
 
 
-def _combine_progress(own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
-    others = tuple(
-        (_removal_progress if host in spread.left else _apply_progress)(
-            host, _silence(own.generation) if host in spread.silent else reports.get(host), own.generation
-        )
-        for host in sorted(spread.hosts | spread.left)
-    )
-    states = {progress.state for progress in others} | ({own.state} if spread.here else set())
-    errors = own.errors if spread.here else ()
+def _host_progress(host: str, affected: _AffectedHosts, reports: Reports, generation: int) -> HostProgress:
+    report = _silence(generation) if host in affected.silent else reports.get(host)
+    if host in affected.left:
+        return _removal_progress(host, report, generation)
+    return _apply_progress(host, report, generation)
+
+
+def _combine_progress(own: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
+    hosts = sorted(affected.hosts | affected.left)
+    others = tuple(_host_progress(host, affected, reports, own.generation) for host in hosts)
+    states = {progress.state for progress in others}
+    if affected.here:
+        states.add(own.state)
+    errors = own.errors if affected.here else ()
     errors += tuple(
         f"{progress.host}: {progress.reason}"
         for progress in others
         if progress.state is OperationState.FAILED
     )
-    state = next((state for state in _STATE_PRECEDENCE if state in states), OperationState.DONE)
-    step = own.step if spread.here and own.state not in FINISHED else state.value
+    state = _overall_state(states)
+    step = own.step if affected.here and own.state not in FINISHED else state.value
     if state is OperationState.RUNNING and step == state.value:
         step = "waiting for " + ", ".join(progress.host for progress in others if progress.state is state)
     return own.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
 
 
-_STATE_PRECEDENCE = OperationState.RUNNING, OperationState.FAILED
-"""The order of precedence for combining the hosts' states into the overall state of an operation.
-
-Running overrides failed, and failed overrides done.
-"""
+def _overall_state(states: set[OperationState]) -> OperationState:
+    """Combine the states of the hosts. Running overrides failed, and failed overrides done."""
+    if OperationState.RUNNING in states:
+        return OperationState.RUNNING
+    if OperationState.FAILED in states:
+        return OperationState.FAILED
+    return OperationState.DONE
 
 
 def _silence(generation: int) -> Report:

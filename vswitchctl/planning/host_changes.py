@@ -105,9 +105,8 @@ def build_host_plan(
         declared = desired.meters.get(bridge, {})
         change = diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
         views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
-        foreign += [
-            f"meter {bridge}:{meter_id}" for meter_id in (meters.foreign if meters is not None else ())
-        ]
+        if meters is not None:
+            foreign += [f"meter {bridge}:{meter_id}" for meter_id in meters.foreign]
         with loop.paused():
             observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
             delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)

@@ -98,8 +98,10 @@ def _renumbered(proposal: Proposal) -> Stored:
     This applies only to VMs that are attached through their libvirt XML instead of the topology file.
     """
     stored = proposal.stored
-    members = renumbered_joined_nics(stored, proposal.declared.topology) if stored is not None else ()
-    if stored is None or members is stored.joined_nics:
+    if stored is None:
+        return proposal.candidate
+    members = renumbered_joined_nics(stored, proposal.declared.topology)
+    if members is stored.joined_nics:
         return proposal.candidate
     return with_joined_nics_and_moves(proposal.declared, replace(stored, joined_nics=members))
 
@@ -206,14 +208,12 @@ class Planner:
         if impact:
             view = with_budgets(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
-        feature_warnings = [
-            text
-            for hooks in self._features
-            for text in hooks.change_warnings(proposal.declared.topology, stored)
-        ]
+        feature_warnings: list[str] = []
+        for hooks in self._features:
+            feature_warnings += hooks.change_warnings(proposal.declared.topology, stored)
         lost = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused_nics)
-        vm_warnings = *vm_protection_warnings(declared, host.facts.vms), *lost
-        vm_warnings += tuple(mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps))
+        vm_warnings = [*vm_protection_warnings(declared, host.facts.vms), *lost]
+        vm_warnings += mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps)
         return view.model_copy(update={"warnings": (*view.warnings, *feature_warnings, *vm_warnings)})
 
     def _local_part(self, topology: Topology, candidate: Stored) -> Topology:
@@ -325,10 +325,9 @@ class Planner:
                 self._loop, stored, remaining, host.netlink, host.ovs, flows=False, vms=host.facts.vms
             )
         plan = HostPlan(stored, remaining, self._loop.host, self._domains())
-        changes = (
-            *view.changes,
-            *(change for hooks in self._features for change in hooks.plan_destroy(plan)),
-        )
+        changes = view.changes
+        for hooks in self._features:
+            changes += tuple(hooks.plan_destroy(plan))
         warnings = (*view.warnings, *disconnected_vm_warnings(stored, None))
         view = view.model_copy(
             update={"changes": changes, "warnings": warnings, "declared": declared_plan(stored, None)}
@@ -384,11 +383,12 @@ class Planner:
         ends, _ = compile_tunnel_ends_and_uplinks(candidate.topology, facts, candidate.home)
         return (self._loop.host, ends.device) if ends is not None and ends.udp_ports else None
 
-    def _read_max_meter_id(self, ovs: ObservedOvs, now: _LiveReadTracker, kind: str) -> int | None:
+    def _read_max_meter_id(self, ovs: ObservedOvs, live_reads: _LiveReadTracker, kind: str) -> int | None:
         """Return the highest meter ID that a datapath type supports, or None if it is not known yet.
 
         A result of None is never cached, so the next plan asks again.
         """
         max_meter_id = self._loop.max_meter_id(kind, ovs)
-        now.was_read |= max_meter_id is None
+        if max_meter_id is None:
+            live_reads.was_read = True
         return max_meter_id

@@ -17,6 +17,7 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.intent.prepared import Basis, Prepared
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.assertions import assertion_issues
@@ -100,7 +101,9 @@ def _choose_home(request: ChangeRequest, basis: Basis) -> str:
     The only host of a site takes over a topology of a host that is gone, if the whole file is applied again.
     """
     is_taken_over = isinstance(request, DocumentRequest) and basis.hosts.keys() == {basis.receiver}
-    return basis.receiver if is_taken_over else basis.stored.home or basis.receiver
+    if is_taken_over:
+        return basis.receiver
+    return basis.stored.home or basis.receiver
 
 
 def _confirmation_warning(basis: Basis) -> Iterator[Issue]:
@@ -135,7 +138,9 @@ def _with_free_addresses(topology: Topology, basis: Basis) -> Topology:
     taken = addresses(basis.joined_nics.get(before.name, ()))
     reserved = basis.reserved.get(before.name)
     if reserved:
-        kept = {(one.network, ip.partition("/")[0]) for one in before.endpoints().values() for ip in one.ip}
+        kept = set[tuple[str, str]]()
+        for interface in before.endpoints().values():
+            kept.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
         avoided = {address: mac for address, mac in reserved.items() if address not in kept}
         with suppress(NoAddressLeft):
             return with_chosen_addresses(topology, before, {**avoided, **taken})

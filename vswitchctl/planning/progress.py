@@ -99,7 +99,8 @@ class Operations(Watcher):
             if here:
                 self._running.add(view.id)
             while len(self._operations) > MAX_OPERATIONS:
-                self._settle(self._operations.popitem(last=False)[0])
+                oldest_id, _ = self._operations.popitem(last=False)
+                self._settle(oldest_id)
             # Hold the lock while recording the start event, so that the end event cannot be recorded first.
             self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
@@ -126,7 +127,8 @@ class Operations(Watcher):
         begun = self._loop.begun()
         with self._lock:
             running = [self._operations[operation_id] for operation_id in self._running]
-        for view in (operation.view for operation in running if begun > operation.since):
+        views = [operation.view for operation in running if begun > operation.since]
+        for view in views:
             message = (
                 f"the {view.kind} operation on topology {view.topology} has reached the step: {step.name}"
             )
@@ -223,7 +225,7 @@ class Operations(Watcher):
         """
         deadline = time.monotonic() + timeout
         while True:
-            state = self._counted(deadline - time.monotonic())
+            state = self._processed_snapshot(deadline - time.monotonic())
             view = self.get(operation_id)
             remaining = deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
@@ -232,7 +234,7 @@ class Operations(Watcher):
                 return view
             self._loop.wait(state, remaining)
 
-    def _counted(self, timeout: float) -> Snapshot:
+    def _processed_snapshot(self, timeout: float) -> Snapshot:
         """Return the reconcile loop's state, after waiting for its latest result to be processed.
 
         The wait lasts at most `timeout` seconds.

@@ -11,7 +11,7 @@ from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
@@ -34,17 +34,15 @@ def refuse_conflicts(
     """
     topology = candidate.declared
     others = {name: stored for name, stored in intent.items() if name != topology.name}
-    taken = {
-        (place or stored.home, resource): name
-        for name, stored in others.items()
-        for place, resource, _ in claims(stored.declared)
-    }
+    taken = {}
+    for name, stored in others.items():
+        for place, resource, _ in claims(stored.declared):
+            taken[place or stored.home, resource] = name
     # The tunnels of several topologies may share an underlay device, but nothing else may use that device.
-    underlay_users = {
-        (claimed.host, claimed.what): stored.topology.name
-        for stored in (*others.values(), candidate)
-        for claimed in underlay_claims(stored.topology)
-    }
+    underlay_users = {}
+    for stored in (*others.values(), candidate):
+        for claimed in underlay_claims(stored.topology):
+            underlay_users[claimed.host, claimed.what] = stored.topology.name
     problems = list[str]()
     conflicts = defaultdict[str, list[str]](list)
     any_use = taken | underlay_users
@@ -97,16 +95,14 @@ def _ownership_problems(
             problem = (
                 f"{entity}: device '{name}' is already a port of a bridge that vswitchctl does not manage"
             )
-            yield (
-                f"{problem} (to remove the port, run: ovs-vsctl del-port {bridge} {name})"
-                if bridge
-                else problem
-            )
-    elif _is_foreign(name, netlink.namespaces if kind == "netns" else {**netlink.devices, **ovs.names}, ovs):
-        if kind == "netns":
+            if bridge:
+                problem += f" (to remove the port, run: ovs-vsctl del-port {bridge} {name})"
+            yield problem
+    elif kind == "netns":
+        if _is_foreign(name, netlink.namespaces, ovs):
             yield f"{entity}: a namespace named '{name}' already exists, and vswitchctl did not create it"
-        else:
-            yield f"{entity}: a device named '{name}' already exists, and vswitchctl did not create it"
+    elif _is_foreign(name, {**netlink.devices, **ovs.names}, ovs):
+        yield f"{entity}: a device named '{name}' already exists, and vswitchctl did not create it"
 
 
 def refuse_ingress_qdisc_loss(
@@ -121,14 +117,13 @@ def refuse_ingress_qdisc_loss(
     (https://github.com/openvswitch/ovs-issues/issues/210). Egress qdiscs can be preserved, so they are not
     checked.
     """
-    ports = [
-        (Section.NODES.id(name), device)
-        for name, node in topology.nodes.items()
-        if isinstance(node, Uplink)
-        for device in node.interfaces
-    ]
+    ports: list[tuple[EntityId, str]] = []
+    for name, node in topology.nodes.items():
+        if isinstance(node, Uplink):
+            ports += [(Section.NODES.id(name), device) for device in node.interfaces]
     if underlay is not None:
-        ports.append((Section.HOSTS.id(underlay[0]), underlay[1]))
+        host, underlay_device = underlay
+        ports.append((Section.HOSTS.id(host), underlay_device))
     new_ports = [(entity, device) for entity, device in ports if device not in ovs.names]
     filtered_devices = filtered() if new_ports else ()
     for entity, device in new_ports:
@@ -223,7 +218,9 @@ def refuse_wrong_checksums(topology: Topology, facts: Facts) -> None:
 def _find_wrong_checksums(topology: Topology, facts: Facts) -> Iterator[tuple[str, Vif]]:
     """Yield a description and the state of each NIC whose packets would have wrong checksums."""
     may_be_wrong = any(vif.host_checksum and vif.ovs_bridge for vif in facts.vms.vifs.values())
-    for link in topology.links if may_be_wrong else ():
+    if not may_be_wrong:
+        return
+    for link in topology.links:
         for end, peer in link.ways:
             name, mac = split_end(end)
             vm = topology.nodes[name]
@@ -231,5 +228,8 @@ def _find_wrong_checksums(topology: Topology, facts: Facts) -> Iterator[tuple[st
             if not isinstance(vm, Vm) or not isinstance(bridge, Bridge):
                 continue
             vif = facts.vms.vif(VifKey(vm.domain, mac))
-            if datapath_type(bridge, facts) == "netdev" and (problem := describe_wrong_checksums(vif, peer)):
+            if datapath_type(bridge, facts) != "netdev":
+                continue
+            problem = describe_wrong_checksums(vif, peer)
+            if problem:
                 yield f"interfaces/{end}: {problem}", vif

@@ -28,15 +28,14 @@ Devices that do not exist are omitted.
 
 def list_kernel_uplinks(here: Topology, facts: Facts) -> tuple[KernelUplink, ...]:
     """Return this host's uplink NICs that are linked to bridges on the kernel datapath."""
-    return tuple(
-        KernelUplink(end, uplink, peer, device)
-        for link in here.links
-        for end, peer in link.ways
-        if type(uplink := here.nodes.get(end)) is Uplink
-        and type(bridge := here.nodes.get(peer)) is Bridge
-        and datapath_type(bridge, facts) == "system"
-        for device in uplink.interfaces
-    )
+    uplinks: list[KernelUplink] = []
+    for link in here.links:
+        for end, peer in link.ways:
+            uplink = here.nodes.get(end)
+            bridge = here.nodes.get(peer)
+            if type(uplink) is Uplink and type(bridge) is Bridge and datapath_type(bridge, facts) == "system":
+                uplinks += [KernelUplink(end, uplink, peer, device) for device in uplink.interfaces]
+    return tuple(uplinks)
 
 
 def refuse_used_uplinks(
@@ -54,12 +53,12 @@ def refuse_used_uplinks(
     device_uses = uses(devices) if devices else {}
     for uplink in uplinks:
         use = device_uses.get(uplink.device)
-        problem = find_unsharing_conflict(uplink, moved) or (
-            None if use is None else find_uplink_conflict(uplink, use)
-        )
+        problem = find_unsharing_conflict(uplink, moved)
+        if not problem and use is not None:
+            problem = find_uplink_conflict(uplink, use)
         if problem is not None:
             source = candidate.source(Section.NODES.id(uplink.name))
-            location = f"nodes/{uplink.name}{f' ({source})' if source else ''}"
+            location = f"nodes/{uplink.name} ({source})" if source else f"nodes/{uplink.name}"
             raise Conflict(f"{location}: {problem.what}", problem.remedy)
 
 

@@ -43,11 +43,16 @@ class RemotePlanner:
         stored = intent.get(candidate.topology.name)
         switches = tuple(self._switch_connections(candidate))
         before = remote_switches(stored.topology) if switches and stored is not None else {}
-        return tuple(
-            self._plan(place, switch, reached, candidate, intent, flows=flows, impact=impact, known=is_stored)
-            for place, switch, reached in switches
-            if not (is_stored := before.get(place) == switch) or self._manages(switch)
-        )
+        views = []
+        for place, switch, reached in switches:
+            known = before.get(place) == switch
+            if known and not self._manages(switch):
+                continue
+            view = self._plan(
+                place, switch, reached, candidate, intent, flows=flows, impact=impact, known=known
+            )
+            views.append(view)
+        return tuple(views)
 
     def plan_destroy(self, stored: Stored) -> tuple[PlanView, ...]:
         """Return the plans for removing a topology from the remote switches that this daemon manages."""

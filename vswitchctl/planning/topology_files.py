@@ -16,6 +16,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.intent.text_rows import EncryptedText
+from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import DocumentFindingView
 from vswitchctl.model.views.plan import PlanView
@@ -158,7 +159,7 @@ def _cited_lines(cited_sources: Mapping[str, str], text_sources: Mapping[str, st
     lines: dict[str, int] = {}
     for entity, source in text_sources.items():
         cited = cited_sources.get(entity)
-        line = source.rpartition(":")[2]
+        line = split_source(source).line
         if cited and line.isdecimal():
             lines[cited] = min(int(line), lines.get(cited, int(line)))
     return lines

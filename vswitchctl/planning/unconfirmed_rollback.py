@@ -83,27 +83,27 @@ class UnconfirmedChanges(Worker, Watcher):
         ]
         return min([LOOK_INTERVAL, *delays])
 
-    def _seconds_until_rollback(self, one: Unconfirmed) -> float:
+    def _seconds_until_rollback(self, change: Unconfirmed) -> float:
         """Return the seconds until this host must roll back a change, or 0 if the rollback is due."""
-        until = one.until if one.host == self._host else one.until + OTHER_HOSTS_DELAY
+        until = change.until if change.host == self._host else change.until + OTHER_HOSTS_DELAY
         return max(0.0, (until - datetime.now(UTC)).total_seconds())
 
-    def _expire(self, one: Unconfirmed) -> None:
+    def _expire(self, change: Unconfirmed) -> None:
         try:
-            self._roll_back(one)
+            self._roll_back(change)
         except (NotFound, Outdated, Forbidden) as error:
             # Skip the rollback if the change has already been confirmed or replaced.
             # A host outside the database cluster also skips the rollback, as it cannot write topologies.
-            self._handled |= {one}
+            self._handled |= {change}
             LOG.info(
                 (
                     "this host skips the automatic rollback of unconfirmed generation %s of topology %s. "
                     "Reason: %s"
                 ),
-                one.generation,
-                one.topology,
+                change.generation,
+                change.topology,
                 error,
-                extra={"topology": one.topology},
+                extra={"topology": change.topology},
             )
             return
         except VswitchctlError as error:
@@ -111,25 +111,23 @@ class UnconfirmedChanges(Worker, Watcher):
                 self._last_error = str(error)
                 LOG.warning(
                     "cannot roll back topology '%s' yet: %s",
-                    one.topology,
+                    change.topology,
                     error,
-                    extra={"topology": one.topology},
+                    extra={"topology": change.topology},
                 )
             return
-        self._handled |= {one}
+        self._handled |= {change}
+        outcome = f"rolled back to generation {change.back}" if change.back else "removed"
         message = (
-            f"generation {one.generation} of topology {one.topology} was not confirmed in time, "
-            f"so the topology is rolled back to generation {one.back}"
-            if one.back
-            else f"generation {one.generation} of topology {one.topology} was not confirmed in time, "
-            "so the topology is removed"
+            f"generation {change.generation} of topology {change.topology} was not confirmed in time, "
+            f"so the topology is {outcome}"
         )
-        LOG.warning("%s", message, extra={"topology": one.topology})
+        LOG.warning("%s", message, extra={"topology": change.topology})
         event = NewEvent(
             EventKind.CONFIRMATION_EXPIRED,
             message,
-            one.topology,
+            change.topology,
             "",
-            {"generation": one.generation, "back": one.back},
+            {"generation": change.generation, "back": change.back},
         )
         self._journal.record(event)

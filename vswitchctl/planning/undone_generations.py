@@ -23,19 +23,24 @@ def undone_generations(
     document counts as its file.
     """
     name = topology.name
-    later = list(
-        _steps_since_file([entry for entry in store.history(name) if entry.number <= stored.generation])
-    )
-    if not later or (applied := as_applied(topology, stored.declared)) == stored.declared:
+    history = [entry for entry in store.history(name) if entry.number <= stored.generation]
+    later = list(_steps_since_file(history))
+    if not later:
         return ()
-    forms: Mapping[int, Form] = store.forms(name, later[-1][0])
+    applied = as_applied(topology, stored.declared)
+    if applied == stored.declared:
+        return ()
+    oldest_number, _ = later[-1]
+    forms: Mapping[int, Form] = store.forms(name, oldest_number)
     current = forms.get(stored.generation)
     wanted = form_of(applied, {})["topology"]
     undone = []
     for previous, entry in later:
         before = forms.get(previous)
         after = forms.get(entry.number)
-        if not (before and after and current) or (not is_yaml and _is_document(entry, before, after)):
+        if not (before and after and current):
+            break
+        if not is_yaml and _is_document(entry, before, after):
             break
         if _undoes(before, after, current, wanted, 0):
             undone.append(
@@ -78,13 +83,16 @@ def _undoes(before: Any, after: Any, current: Any, wanted: Any, depth: int) -> b
     values = before, after, current, wanted
     if all(isinstance(value, dict | None) for value in values):
         existed, was_kept, exists, stays = (value is not None for value in values)
-        if depth > 1 and existed == stays != was_kept == exists:
+        # The step added or removed the object, and the file would do the opposite.
+        is_reversed = existed != was_kept and exists == was_kept and stays == existed
+        if depth > 1 and is_reversed:
             return True
         # A file that takes over a standalone node clears this key, and undoes nothing by that.
         keys = _changed_keys(before or {}, after or {}) - {"standalone"}
         return any(_undoes(*_values_of(key, values), depth + 1) for key in keys)
     if all(isinstance(value, list | None) for value in values):
-        return _undoes_items(*([fingerprint(item) for item in value or ()] for value in values))
+        fingerprints = [list(map(fingerprint, value or ())) for value in values]
+        return _undoes_items(*fingerprints)
     return bool(after == current or before == wanted)
 
 
@@ -102,6 +110,10 @@ def _undoes_items(before: list[str], after: list[str], current: list[str], wante
     if added.intersection(current).difference(wanted) or removed.intersection(wanted).difference(current):
         return True
     common = set(before).intersection(after, current, wanted)
-    orders = ([item for item in items if item in common] for items in (before, after, current, wanted))
-    old_order, new_order, current_order, wanted_order = orders
-    return old_order != new_order == current_order != wanted_order
+
+    def order_of(items: list[str]) -> list[str]:
+        return [item for item in items if item in common]
+
+    new_order = order_of(after)
+    was_reordered = order_of(before) != new_order
+    return was_reordered and order_of(current) == new_order and order_of(wanted) != new_order

@@ -23,11 +23,9 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
     skipped, so that they cannot block unrelated changes.
     """
     unprotected_nics = list(find_unprotected_interfaces(here, vms))
-    linked = (
-        {end for link in known.links for end in link.ends}
-        if unprotected_nics and known is not None
-        else set()
-    )
+    linked = set[str]()
+    if unprotected_nics and known is not None:
+        linked = {end for link in known.links for end in link.ends}
     newly_unprotected = [(end, lost) for end, lost in unprotected_nics if end not in linked]
     if newly_unprotected:
         problems = [f"interfaces/{end}: {lost.what}" for end, lost in newly_unprotected[:4]]
@@ -40,7 +38,9 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
     """Warn about renamed VMs, and about NICs whose protections in libvirt XML are not enforced."""
     for end, lost in find_unprotected_interfaces(here, vms):
         yield f"interfaces/{end}: {lost.what}; {lost.remedy}"
-    for name, node in here.nodes.items() if vms.names else ():
+    if not vms.names:
+        return
+    for name, node in here.nodes.items():
         if isinstance(node, Vm) and node.domain not in vms.domains:
             renamed = next((mac for mac in node.nics if vms.names.get(mac)), None)
             if renamed is not None:

@@ -150,7 +150,8 @@ class ChangeSet:
 
         try:
             parts = _ChangeSetData.model_validate(data)
-            unknown = {*parts.entities, *parts.order}.difference(SECTIONS) | parts.settings.keys() - SETTINGS
+            unknown_sections = {*parts.entities, *parts.order}.difference(SECTIONS)
+            unknown = unknown_sections | (parts.settings.keys() - SETTINGS)
             if unknown:
                 raise _malformed_error(f"the key {min(unknown)[:60]!r} is unknown or misplaced")
             return cls(load(parts.entities), parts.sources, parts.order, load(parts.settings))
@@ -266,9 +267,10 @@ def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, 
     if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
         # `old` and `new` each consist of one dictionary per database table.
         # To save time, skip a table if `old` and `new` use the very same dictionary for it.
-        pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
-        new = ChainMap(*(pair[0] for pair in pairs))
-        old = ChainMap(*(pair[1] for pair in pairs))
+        pairs = zip(new.maps, old.maps, strict=True)
+        differing = [(new_table, old_table) for new_table, old_table in pairs if new_table is not old_table]
+        new = ChainMap(*(new_table for new_table, _ in differing))
+        old = ChainMap(*(old_table for _, old_table in differing))
     new = flat_sources(new)
     old = flat_sources(old)
     return {entity: new.get(entity, "") for entity, _ in new.items() ^ old.items()}

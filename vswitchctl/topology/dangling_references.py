@@ -48,7 +48,9 @@ def _missing_objects(topology: Topology, acls: frozenset[str]) -> dict[str, str]
 def _find_dangling(topology: Topology, acls: frozenset[str]) -> Iterator[tuple[str, str]]:
     """Yield (node, description of the missing object) for each reference that leads nowhere."""
     for name, node in topology.nodes.items():
-        for interface in node.interfaces.values() if isinstance(node, EndpointNode) else ():
+        if not isinstance(node, EndpointNode):
+            continue
+        for interface in node.interfaces.values():
             if interface.network not in topology.networks:
                 yield name, f"network '{interface.network}'"
             if interface.qos is not None and interface.qos not in topology.qos:

@@ -39,8 +39,12 @@ class Finding:
         return f"{self.file}:{self.line}" if self.line else self.file
 
     def __str__(self) -> str:
-        parts = [self.place, self.severity, *([self.path] if self.path else []), self.message]
-        return ": ".join(parts) + (f"; {self.remedy}" if self.remedy else "")
+        parts = [self.place, self.severity]
+        if self.path:
+            parts.append(self.path)
+        parts.append(self.message)
+        text = ": ".join(parts)
+        return f"{text}; {self.remedy}" if self.remedy else text
 
 
 @dataclass(frozen=True, slots=True)

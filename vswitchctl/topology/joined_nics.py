@@ -15,6 +15,7 @@ from typing import Final
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.document.vlan_interfaces import unlinked
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, JoinedNic, NicRefusal
@@ -81,7 +82,8 @@ class JoinedNodes:
 
     def __init__(self) -> None:
         # Avoid a bound method here, because its reference cycle would keep old topologies in memory.
-        self._add = Latest(partial(_add_joined_nics, Latest(partial(_build_joined_layout, SectionReuse()))))
+        build_layout = Latest(partial(_build_joined_layout, SectionReuse()))
+        self._add = Latest(partial(_add_joined_nics, build_layout))
 
     def __call__(self, stored: Stored, members: tuple[JoinedNic, ...]) -> Stored:
         """Return the topology with a node added for each VM that joined a network through libvirt.
@@ -94,9 +96,16 @@ class JoinedNodes:
 def _add_joined_nics(join: Latest[_JoinedLayout], stored: Stored, members: tuple[JoinedNic, ...]) -> Stored:
     topology = stored.topology
     joined = join(
-        *(topology.name, topology.nodes, topology.links, topology.networks, topology.hosts),
+        topology.name,
+        topology.nodes,
+        topology.links,
+        topology.networks,
+        topology.hosts,
         topology.routers,
-        *(stored.zones, stored.meters, stored.home, members),
+        stored.zones,
+        stored.meters,
+        stored.home,
+        members,
     )
     sources = dict(flat_sources(stored.sources))
     lines = {entity: sources.get(origin, "") for entity, origin in joined.sources.items()}
@@ -246,17 +255,15 @@ class _JoinedNicCollector:
             if spec.gateway:
                 gateway = declared.gateway_mac(network)
                 self._macs.setdefault(gateway, []).append((f"the gateway of {network}", network))
-        self._nics = {
-            (node.domain, mac)
-            for node in declared.nodes.values()
-            if isinstance(node, Vm)
-            for mac in node.nics
-        }
+        self._nics = set[tuple[str, str]]()
+        for node in declared.nodes.values():
+            if isinstance(node, Vm):
+                self._nics.update((node.domain, mac) for mac in node.nics)
 
     def _record_addresses(self, end: str, interface: Interface, mac: str) -> None:
         self._macs.setdefault(mac, []).append((end, interface.network))
         for text in interface.ip:
-            self._addresses[interface.network, text.partition("/")[0]] = end
+            self._addresses[interface.network, strip_prefix_length(text)] = end
 
     def add(self, member: JoinedNic) -> None:
         """Add a NIC from libvirt to the topology, or record why the NIC is rejected.
@@ -363,7 +370,7 @@ class _JoinedNicCollector:
         for end, owner_network in self._macs.get(member.mac, ()):
             if owner_network in networks:
                 text = f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
-                vm = self.nodes.get(end.partition(":")[0])
+                vm = self.nodes.get(split_end(end).node)
                 if vm is not None and vm.host not in (None, member.host):
                     text += f". If that VM was lost with its host, run: vswitchctl vm release {vm.domain}"
                 yield text
@@ -375,7 +382,7 @@ class _JoinedNicCollector:
         if self._bridge(member) is None:
             yield f"host '{member.host}' has no bridge in this topology; add a bridge for the host"
         for text in member.ip.split():
-            owner = self._addresses.get((member.network, text.partition("/")[0]))
+            owner = self._addresses.get((member.network, strip_prefix_length(text)))
             if owner is not None:
                 yield (
                     f"the NIC's IP address {text} is already used by another interface, '{owner}'; wait "
@@ -385,8 +392,8 @@ class _JoinedNicCollector:
 
 def addresses(members: Iterable[JoinedNic]) -> Taken:
     """Return the IP addresses that the given NICs use, as {(network, IP address): MAC address}."""
-    return {
-        (member.network, text.partition("/")[0]): member.mac
-        for member in members
-        for text in member.ip.split()
-    }
+    taken = {}
+    for member in members:
+        for text in member.ip.split():
+            taken[member.network, strip_prefix_length(text)] = member.mac
+    return taken

@@ -36,8 +36,10 @@ def is_same_layout(old: Topology, new: Topology) -> bool:
 
 
 def _is_same_section(old: Any, new: Any) -> bool:
-    if old is new or old != new:
-        return old is new
+    if old is new:
+        return True
+    if old != new:
+        return False
     if not isinstance(old, dict):
         return True
     # Compare the objects as JSON too, because `==` ignores the order of their keys.

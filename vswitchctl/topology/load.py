@@ -39,7 +39,10 @@ def load(path: str | FilePath, *, run_python: bool = False) -> Document:
     if path.suffix.lower() == ".py":
         return run_file(path) if run_python else _refuse_python_file(source)
     text_and_format = read_text(path, source, FORMATS)
-    return assemble(source) if text_and_format is None else load_text(*text_and_format, source.place.file)
+    if text_and_format is None:
+        return assemble(source)
+    text, format = text_and_format
+    return load_text(text, format, source.place.file)
 
 
 def load_text(text: str, format: Format = "yaml", name: str = "topology") -> Document:
@@ -85,7 +88,8 @@ def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple
     try:
         raw = read_bytes(path)
         format = FORMATS[suffix] if suffix else detect_format(raw)
-        return (decode_xml if format == "graphml" else decode)(raw, source), format
+        text = decode_xml(raw, source) if format == "graphml" else decode(raw, source)
+        return text, format
     except Unreadable:
         return None
     except OSError as error:

@@ -44,10 +44,10 @@ def reuse_section(new: Any, old: Any) -> Any:
     if new is old:
         return old
     if isinstance(new, dict) and isinstance(old, dict):
-        merged: Any = {
-            name: value if value is (known := old.get(name)) else _reuse_if_equal(value, known)
-            for name, value in new.items()
-        }
+        merged: Any = {}
+        for name, value in new.items():
+            known = old.get(name)
+            merged[name] = value if value is known else _reuse_if_equal(value, known)
         is_unchanged = list(merged) == list(old) and same(tuple(merged.values()), tuple(old.values()))
         has_replacements = not all(map(is_, merged.values(), new.values()))
     elif isinstance(new, tuple) and isinstance(old, tuple):
@@ -72,7 +72,8 @@ class SectionReuse:
         self._previous = dict[str, Any]()
 
     def __call__(self, name: str, section: _Section) -> _Section:
-        self._previous[name] = section = reuse_section(section, self._previous.get(name))
+        section = reuse_section(section, self._previous.get(name))
+        self._previous[name] = section
         return section
 
 
@@ -86,8 +87,10 @@ def is_equal_in_order(new: Any, old: Any) -> bool:
     The order matters because, for example, a namespace takes its default route from the first interface that
     has a gateway.
     """
-    if new is old or new != old:
-        return new is old
+    if new is old:
+        return True
+    if new != old:
+        return False
     if isinstance(new, dict):
         return list(new) == list(old) and all(
             is_equal_in_order(entity, old[name]) for name, entity in new.items()

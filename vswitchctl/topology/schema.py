@@ -72,7 +72,9 @@ def _replace(properties: dict[str, Any], key: str, checked: dict[str, Any]) -> N
     old = properties[key]
     metadata = {name: value for name, value in old.items() if name in ("title", "description", "default")}
     optional = "default" in old and old["default"] is None
-    properties[key] = {**metadata, **({"anyOf": [checked, {"type": "null"}]} if optional else checked)}
+    if optional:
+        checked = {"anyOf": [checked, {"type": "null"}]}
+    properties[key] = {**metadata, **checked}
 
 
 def _require_valid_names(schema: Any) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.node_change import NodeDocument, is_of, links_at
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, EndpointNode, Link, LinuxBridge, Namespace, Topology, Vm
 from vswitchctl.topology.change_set import ChangeSet, node_change_set
 from vswitchctl.topology.similar_names import list_some
@@ -29,14 +30,11 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
             "change the node in the topology file, and apply the file",
         )
     standalone = existing.standalone if existing is not None else True
-    interfaces = {
-        interface_name: interface.model_copy(
-            update={"chosen": document.addresses.get(interface_name, interface.chosen)}
-        )
-        if interface.chosen is not None
-        else interface
-        for interface_name, interface in node.interfaces.items()
-    }
+    interfaces = dict(node.interfaces)
+    for interface_name, interface in node.interfaces.items():
+        if interface.chosen is not None:
+            chosen = document.addresses.get(interface_name, interface.chosen)
+            interfaces[interface_name] = interface.model_copy(update={"chosen": chosen})
     node = node.model_copy(update={"standalone": standalone or node.standalone, "interfaces": interfaces})
     links = document.links if document.links is not None else tuple(_links(topology, name, node))
     unrelated_link = next((link for link in links if not is_of(link, name)), None)
@@ -73,7 +71,10 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
         if isinstance(bridge, Bridge | LinuxBridge) and node.host in (None, bridge.host)
     ]
     names = node.nics if isinstance(node, Vm) else node.interfaces
-    for end in (f"{name}:{nic}" for nic in names if not tag_of(nic) or base_of(nic) not in names):
+    for nic in names:
+        if tag_of(nic) and base_of(nic) in names:
+            continue  # A VLAN interface uses the link of its parent.
+        end = f"{name}:{nic}"
         if end in present:
             yield present[end]
         elif len(bridges) == 1:
@@ -96,10 +97,10 @@ def reduce_to_endpoints(topology: Topology, names: Collection[str]) -> Topology:
         for name, node in topology.nodes.items()
         if name in names or not (type(node) is Vm or isinstance(node, Namespace))
     }
-    links = tuple(
-        link
-        for link in topology.links
-        for a, b in [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0])]
-        if a in names or b in names or (a in nodes and b in nodes)
-    )
-    return topology.model_copy(update={"nodes": nodes, "links": links})
+    links = []
+    for link in topology.links:
+        a = split_end(link.ends[0]).node
+        b = split_end(link.ends[1]).node
+        if a in names or b in names or (a in nodes and b in nodes):
+            links.append(link)
+    return topology.model_copy(update={"nodes": nodes, "links": tuple(links)})

@@ -18,10 +18,11 @@ def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, 
     The nodes come from `former`, the previous version of the topology. A node is skipped if the new topology
     has a node with the same name.
     """
-    nodes = former.nodes.items() if former is not None and former.nodes is not topology.nodes else ()
+    if former is None or former.nodes is topology.nodes:
+        return ()
     return tuple(
         name
-        for name, node in nodes
+        for name, node in former.nodes.items()
         if isinstance(node, EndpointNode) and node.standalone and name not in topology.nodes
     )
 
@@ -44,9 +45,12 @@ def select_node_sources(names: Collection[str], sources: Mapping[str, str]) -> d
     node_sources = {}
     for entity, source in sources.items():
         section, rest = split_entity(entity)
-        ends = (
-            rest.split("--") if section == "links" else [rest] if section in ("nodes", "interfaces") else []
-        )
+        if section == "links":
+            ends = rest.split("--")
+        elif section in ("nodes", "interfaces"):
+            ends = [rest]
+        else:
+            continue
         if any(split_end(end).node in names for end in ends):
             node_sources[entity] = source
     return node_sources

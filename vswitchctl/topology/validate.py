@@ -59,9 +59,8 @@ def assemble(source: Source, standalone: StandaloneNodes | None = None) -> Docum
             )
         return Document(None, {}, sort_findings(source.findings))
     if not isinstance(source.data, MarkedDict):
-        return Document(
-            None, {}, sort_findings(_merge_findings(source, check_shape(source.data, source.place).findings))
-        )
+        shape = check_shape(source.data, source.place)
+        return Document(None, {}, sort_findings(_merge_findings(source, shape.findings)))
     expansion = expand(source.data)
     if expansion.too_large:
         return Document(None, {}, sort_findings(_merge_findings(source, expansion.findings)))
@@ -118,9 +117,9 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
     for section in ("hosts", "tenants", "networks", "nodes"):
         for name in getattr(topology, section):
             sources[entity_id(section, name)] = str(place((section, name)))
-    groups = ((name, group) for name, network in topology.networks.items() for group in network.portgroups)
-    for name, group in groups:
-        sources[Section.NETWORKS.part(name, group)] = str(place(("networks", name, "portgroups", group)))
+    for name, network in topology.networks.items():
+        for group in network.portgroups:
+            sources[Section.NETWORKS.part(name, group)] = str(place(("networks", name, "portgroups", group)))
     for end in topology.endpoints():
         node, interface = split_end(end)
         sources[Section.INTERFACES.id(end)] = str(place(("nodes", node, "interfaces", interface)))
@@ -222,10 +221,10 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
     except NoAddressLeft as error:
         yield no_address_issue(error)
     checks = all_checks()
-    yield from _found((check_layout, *checks.tightened, *checks.policy), Subject(topology, broken))
+    yield from _run_checks((check_layout, *checks.tightened, *checks.policy), Subject(topology, broken))
 
 
-def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
+def _run_checks(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
     """Yield the issues from the checks, and stop after MAX_FINDINGS errors.
 
     At most MAX_FINDINGS warnings are yielded. Additional warnings are only counted.
@@ -285,12 +284,12 @@ def _submitted_issues(topology: Topology) -> tuple[Issue, ...]:
         subject = Subject(with_chosen_addresses(topology))
     except NoAddressLeft:
         return tuple(issues(topology))
-    return *_submitted_layout_issues(subject.topology), *_found(all_checks().policy, subject)
+    return *_submitted_layout_issues(subject.topology), *_run_checks(all_checks().policy, subject)
 
 
 @derived(*LAYOUT)
 def _submitted_layout_issues(topology: Topology) -> tuple[Issue, ...]:
-    return tuple(_found((check_changed_layout, _tightened_warnings), Subject(without_policy(topology))))
+    return tuple(_run_checks((check_changed_layout, _tightened_warnings), Subject(without_policy(topology))))
 
 
 def edit_errors(
@@ -305,8 +304,8 @@ def edit_errors(
     former: Iterable[Issue] = ()
     if before is not None and topology is not before and shares_layout(topology, before):
         subject = policy_subject(topology, before)
-        found = _found(all_checks().policy, subject)
-        former = _found(all_checks().policy, Subject(before, changed_policy=subject.changed_policy))
+        found = _run_checks(all_checks().policy, subject)
+        former = _run_checks(all_checks().policy, Subject(before, changed_policy=subject.changed_policy))
     else:
         found = _submitted_issues(topology)
         if before is not None:
@@ -338,7 +337,9 @@ def new_value_errors(
     Values that are already stored are tolerated, so that existing topologies keep working after an upgrade.
     """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
-    for stored in stored_versions() if errors else ():
+    if not errors:
+        return ()
+    for stored in stored_versions():
         accepted = set(_tightened_issues(Subject(stored)))
         errors = [issue for issue in errors if issue not in accepted]
         if not errors:

@@ -74,7 +74,8 @@ def test_the_check_of_the_mtus_computes_the_paths_of_a_trunk_once():
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_check_of_the_changed_acls_gives_the_verdict_of_a_complete_check(seed):
-    random, verdicts = Random(seed), set()
+    random = Random(seed)
+    verdicts = set()
     before = document(random)
     assert [issue for issue in issues(before) if issue.severity == "error"] == []
     for step in range(16):

@@ -15,7 +15,9 @@ from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import ClusterOperations, Reports
 from vswitchctl.planning.progress import Operations
 
-DONE, RUNNING, FAILED = OperationState.DONE, OperationState.RUNNING, OperationState.FAILED
+DONE = OperationState.DONE
+RUNNING = OperationState.RUNNING
+FAILED = OperationState.FAILED
 
 
 class Said:

@@ -101,7 +101,9 @@ def classes_in_type(annotation: Any) -> set[type]:
 def classes_in_value(value: Any) -> set[type]:
     if isinstance(value, BaseModel):
         return {type(value)} | classes_in_value(dict(value))
-    items = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else ()
+    if isinstance(value, dict):
+        return classes_in_value(tuple(value.values()))
+    items = value if isinstance(value, tuple) else ()
     return set().union(*map(classes_in_value, items))
 
 
@@ -158,13 +160,12 @@ def test_another_order_is_no_difference() -> None:
 
 
 def test_the_order_of_interfaces_is_a_change_if_it_moves_the_default_route() -> None:
-    first, second = (
-        "eth0: {network: lan, ip: 10.1.0.11/24, acls: web}",
-        "eth1: {network: lan, ip: 10.1.0.13/24}",
-    )
+    first = "eth0: {network: lan, ip: 10.1.0.11/24, acls: web}"
+    second = "eth1: {network: lan, ip: 10.1.0.13/24}"
     link = "links:\n", 'links:\n  - {ends: ["web1:eth1", br0]}\n'
     others = link, ("11: web1", '11: "web1:eth0"'), ("web1:80", "web1:eth0:80")
-    old, new = edited((first, f"{first}, {second}"), *others), edited((first, f"{second}, {first}"), *others)
+    old = edited((first, f"{first}, {second}"), *others)
+    new = edited((first, f"{second}, {first}"), *others)
     assert list(map(change_text, declared_plan(old, new).changes)) == [
         "~ namespace web1: order of interfaces: [eth0, eth1] -> [eth1, eth0]  (new.yaml:16)"
     ]
@@ -255,12 +256,14 @@ def test_a_long_list_shows_only_the_items_that_differ() -> None:
 
 
 def test_a_rule_inserted_among_many_equal_rules_is_one_addition() -> None:
-    allow, deny = Rule(direction="in", action="allow"), Rule(direction="in", action="deny")
+    allow = Rule(direction="in", action="allow")
+    deny = Rule(direction="in", action="deny")
     assert list(pair_ordered([allow] * 900, [*[allow] * 400, deny, *[allow] * 500])) == [(None, 400)]
 
 
 def test_a_destroy_removes_what_a_first_apply_adds() -> None:
-    added, removed = declared_plan(None, stored(SHOP)).changes, declared_plan(stored(SHOP), None).changes
+    added = declared_plan(None, stored(SHOP)).changes
+    removed = declared_plan(stored(SHOP), None).changes
     assert ({change.action for change in added}, {change.action for change in removed}) == (
         {"add"},
         {"remove"},

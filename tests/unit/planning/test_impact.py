@@ -121,7 +121,8 @@ def test_the_view_names_rules_and_lines_before_and_after() -> None:
 
 def test_other_hosts_add_what_it_costs_them() -> None:
     gone = ChangeView(action="remove", kind="port", name="p", entity="links/y", reason="no longer declared")
-    old, new = Stored(pair(WEB, MAIL), 1, {}), Stored(pair(MAIL), 1, {})
+    old = Stored(pair(WEB, MAIL), 1, {})
+    new = Stored(pair(MAIL), 1, {})
     here = with_impact(old, new, plan()).located("hv1")
     there = with_budgets({"pair": old}, new, plan(gone), desired()).located("hv2")
     silent = PlanView(topology="pair", generation=1, changes=())

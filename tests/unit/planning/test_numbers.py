@@ -49,7 +49,9 @@ def node(name, bridge, **keys):
     return NodeRequest("t", name, document)
 
 
-LAN, RED, GREEN = "lan: {tenant: red}", "red: {tenant: red}", "green: {tenant: green}"
+LAN = "lan: {tenant: red}"
+RED = "red: {tenant: red}"
+GREEN = "green: {tenant: green}"
 
 
 class Hosts:

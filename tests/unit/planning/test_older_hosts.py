@@ -59,7 +59,8 @@ def test_a_new_key_needs_the_new_release_on_the_hosts_of_the_topology(placeholde
 
 
 def test_released_keys_work_with_older_hosts() -> None:
-    topology, older = site(), hosts(hv1=__version__, hv2="0.2.0")
+    topology = site()
+    older = hosts(hv1=__version__, hv2="0.2.0")
     refuse_new_keys(topology, "hv1", older)
     change = PolicyChange("acls", "copy", topology.acls["web"])
     prepared(PolicyRequest("shop", change), Stored(topology, 1, {}), hosts=older())

@@ -32,7 +32,8 @@ def addresses(old: Stored, new: Stored) -> list[str]:
 
 def with_vm(*edits: tuple[str, str]) -> tuple[Stored, Stored]:
     """Return the topology with a VM that joined by name, before and after the edits."""
-    old, new = with_joined_nics(stored(SHOP), (MEMBER,)), edited(*edits)
+    old = with_joined_nics(stored(SHOP), (MEMBER,))
+    new = edited(*edits)
     return old, with_joined_nics(new, renumbered_joined_nics(old, new.topology))
 
 

@@ -74,7 +74,8 @@ def test_a_node_cannot_promise_more_than_the_uplink_has():
     ],
 )
 def test_a_file_is_validated_again_if_another_write_overtakes_it(connect, interface, text, message):
-    db, other = connect(), connect(host="hv2")
+    db = connect()
+    other = connect(host="hv2")
     db.submit(file(OFFICE))
     other.wait_for("office")
     with pytest.raises(InvalidTopology, match=message):

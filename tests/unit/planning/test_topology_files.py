@@ -43,7 +43,8 @@ class Shop:
     """The topology `shop` in a real database."""
 
     def __init__(self, store, directory):
-        self.store, self.files = store, TopologyFiles(store, directory, directory)
+        self.store = store
+        self.files = TopologyFiles(store, directory, directory)
 
     def parse(self, text):
         return FileParser()(text.encode(), "shop.yaml", lambda _: None)[0]

@@ -32,7 +32,8 @@ def test_a_change_of_other_hosts_alone_is_rolled_back_without_a_pass_here(
 ) -> None:
     """Those hosts may be cut off, or have no member of the database."""
     monkeypatch.setattr(unconfirmed, "LOOK_INTERVAL", 0.01)
-    rows, rolled_back = Rows(), threading.Event()
+    rows = Rows()
+    rolled_back = threading.Event()
     changes = UnconfirmedChanges("hv1", rows, lambda _: rolled_back.set(), Journal())
     changes.start()
     try:

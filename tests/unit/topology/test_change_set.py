@@ -49,7 +49,8 @@ def test_a_change_set_gives_the_document_and_its_history(seed: int) -> None:
     sources = change.applied_sources(before.sources)
     assert {path: line for path, line in sources.items() if line} == after.sources
 
-    old, new = form_of(before.topology, before.sources), form_of(topology, after.sources)
+    old = form_of(before.topology, before.sources)
+    new = form_of(topology, after.sources)
     assert undo_patch(*forms_of(change, before, topology)) == create_patch(new, old)
     assert summary(*forms_of(change, before, topology)) == summary(old, new)
 

@@ -34,7 +34,8 @@ def check_edit(text: str, before: str) -> bool:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_random_edits_give_the_result_of_a_complete_check(seed: int) -> None:
-    random, last = Random(seed), SITE
+    random = Random(seed)
+    last = SITE
     assert load_text(SITE).findings == ()
     for _ in range(12):
         text = random.choice((edit_endpoints, edit_endpoints, edit_lines))(last, random)

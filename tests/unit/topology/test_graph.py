@@ -59,7 +59,8 @@ def test_no_graph_outlives_its_use_while_the_collector_pauses() -> None:
 @pytest.mark.parametrize("at", [{}, {"w": "a", "x": "a"}])
 @pytest.mark.parametrize("further", [(), ("a",)])
 def test_one_bridge_forwards_as_it_does_beside_another(at: dict[str, str], further: tuple[str, ...]) -> None:
-    alone, beside = topology("a", [], at), topology("a b", [], at)
+    alone = topology("a", [], at)
+    beside = topology("a b", [], at)
     assert forwarding(alone, "n", further=further) == forwarding(beside, "n", further=further)
 
 
@@ -180,7 +181,8 @@ def lans(**uplinks: dict[str, Any]) -> set[str]:
 
 
 def test_tagged_uplinks_of_several_hosts_share_a_lan_unless_they_say_otherwise() -> None:
-    tagged, other = {"trunk": {"n": 7}}, {"trunk": {"n": 8}}
+    tagged = {"trunk": {"n": 7}}
+    other = {"trunk": {"n": 8}}
     assert lans(x={"at": "a", **tagged}, y={"at": "b", **tagged}) == {"x", "y"}
     assert lans(x={"at": "a", **tagged}, y={"at": "a", **tagged}) == set()
     assert lans(x={"at": "a", **tagged}, y={"at": "b", **other}) == set()

@@ -23,7 +23,9 @@ from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.joined_nics import JoinedNodes, with_joined_nics
 from vswitchctl.topology.load import load_text
 
-HOP, VRRP, FREE = "52:54:00:99:99:99", "00:00:5e:00:01:07", "52:54:00:00:00:01"
+HOP = "52:54:00:99:99:99"
+VRRP = "00:00:5e:00:01:07"
+FREE = "52:54:00:00:00:01"
 SITE = """
 name: site
 hosts: {hv1: {address: 192.0.2.1}}
@@ -112,7 +114,9 @@ def test_a_declared_interface_is_refused(network: str, mac: str, use: str) -> No
 
 def test_every_mac_address_in_the_flows_is_refused() -> None:
     """This test fails if the compiler gets a new kind of MAC address that is not reserved."""
-    stored, facts, apps = site(), Facts(host="hv1"), load_apps()
+    stored = site()
+    facts = Facts(host="hv1")
+    apps = load_apps()
     desired = compile_topology(
         stored, with_placeholder_ofports(compile_topology(stored, facts, apps), facts), apps
     )
@@ -146,7 +150,9 @@ def test_a_nic_cannot_have_an_allowed_multicast_or_zero_address() -> None:
 
 
 def test_a_new_route_overrides_a_nic_that_has_joined() -> None:
-    join, stored, members = JoinedNodes(), site(), (member("web", FREE),)
+    join = JoinedNodes()
+    stored = site()
+    members = (member("web", FREE),)
     assert not join(stored, members).refused_nics
     routers = load_text(SITE.replace(HOP, FREE)).require().routers
     changed = replace(stored, topology=stored.topology.model_copy(update={"routers": routers}))

@@ -134,7 +134,8 @@ def test_python() -> None:
 
 
 def test_an_acl_alone_brings_the_lines_of_its_rules(tmp_path: Path) -> None:
-    whole, alone = tmp_path / "whole.yaml", tmp_path / "alone.yaml"
+    whole = tmp_path / "whole.yaml"
+    alone = tmp_path / "alone.yaml"
     whole.write_text(YAML)
     alone.write_text("- {direction: in, action: allow}\n\n- {direction: in, action: deny}\n")
     change = load_entry(whole, "acls", "web")

@@ -19,11 +19,14 @@ def assert_shares_unchanged_objects(new: Topology, old: Topology) -> None:
 
 
 def test_a_migration_keeps_the_objects_of_earlier_migrations() -> None:
-    random, relocation, moves = Random(1), Relocation(), dict[int, Move]()
+    random = Random(1)
+    relocation = Relocation()
+    moves = dict[int, Move]()
     before = stored = many_vms.stored("lan", 20)
     for step in range(1, 40):
         vm = random.randrange(20)
-        home, destination = vm % many_vms.HOSTS, random.randrange(many_vms.HOSTS)
+        home = vm % many_vms.HOSTS
+        destination = random.randrange(many_vms.HOSTS)
         moves[vm] = Move(f"hv{home}", "t", f"vm{vm}", step, f"hv{destination}", f"br{home}")
         after = relocation(stored, tuple(moves.values()))
         assert after == apply_migrations(stored, moves.values())
@@ -33,7 +36,8 @@ def test_a_migration_keeps_the_objects_of_earlier_migrations() -> None:
 
 
 def test_a_joining_vm_keeps_the_objects_of_the_other_members() -> None:
-    random, member_nodes = Random(1), JoinedNodes()
+    random = Random(1)
+    member_nodes = JoinedNodes()
     before = stored = named()
     for _ in range(20):
         numbers = sorted(random.sample(range(1, 10), 7))

@@ -216,7 +216,8 @@ def site_of(hosts: int, lans: int = 1, networks: int = 1) -> str:
 
 
 def test_ten_times_the_hosts_take_at_most_fifteen_times_the_work() -> None:
-    small, large = site_of(30, networks=3), site_of(300, networks=3)
+    small = site_of(30, networks=3)
+    large = site_of(300, networks=3)
     assert calls(lambda: load_text(large).require()) <= MOST * calls(lambda: load_text(small).require())
 
 

@@ -80,7 +80,8 @@ def test_an_interface_gets_the_first_free_address_from_the_hash_of_its_mac(seed:
     """Compare the choice with a plain search, because a changed choice would renumber new VMs."""
     random = Random(seed)
     reserved, peers, time_servers = (random.sample(range(64), 6) for _ in range(3))
-    first, last = random.randrange(20), random.randrange(40, 64)
+    first = random.randrange(20)
+    last = random.randrange(40, 64)
     taken = {0, 62, 63, *reserved, *peers, *time_servers}  # The DHCP service has the address 62.
     candidates = [number for number in range(first, last + 1) if number not in taken]
     data = site(

@@ -20,7 +20,8 @@ from vswitchctl.topology.validate import edit_errors
 
 def topology(shape: str, endpoints: int) -> Topology:
     """Ten endpoints in a network and 25 on a bridge; the shape says what there is besides."""
-    networks, bridges = endpoints // 10, endpoints // 25
+    networks = endpoints // 10
+    bridges = endpoints // 25
     routed = "routed" in shape
     nodes: dict[str, Any] = {f"br{number}": {"kind": "bridge"} for number in range(bridges)}
     links: list[Any] = [{"ends": [f"br{number - 1}", f"br{number}"]} for number in range(1, bridges)]

@@ -26,7 +26,8 @@ from vswitchctl.topology.queries.nat import find_nat_target
 from vswitchctl.topology.queries.tenants import extract_tenant_part
 from vswitchctl.topology.queries.vm_references import vm_references
 
-FLOATING, NAT = "198.51.100.11", "198.51.100.10"
+FLOATING = "198.51.100.11"
+NAT = "198.51.100.10"
 SITE = """
 name: site
 tenants: {shop: {}, other: {}}
@@ -123,7 +124,9 @@ def test_references_match_the_nics_that_joined() -> None:
 
 
 def test_the_incremental_compiler_follows_the_members() -> None:
-    stored, add, compile_sets = joined(), JoinedNodes(), AclSets()
+    stored = joined()
+    add = JoinedNodes()
+    compile_sets = AclSets()
     for members in ((member(5),), (), (member(6),), (member(6, "renamed"),)):
         (acl_set,) = compile_sets(add(stored, members).topology, {("db",): 1})
         expected = [one.since for one in members if one.name == "web1"]
@@ -143,7 +146,8 @@ def test_a_rule_matches_all_nics_of_a_vm_and_nat_uses_the_first() -> None:
 
 
 def test_the_lowest_rank_holds_the_name_even_if_its_nic_is_refused() -> None:
-    renamed, first = member(4, name_rank=1), member(5)
+    renamed = member(4, name_rank=1)
+    first = member(5)
     stored = joined(renamed, first)
     assert (peers(stored.topology)[:3], inner(stored.topology)) == ([[5], [5], [4, 5]], "10.1.0.5:0")
     reference = vm_references(stored.declared, stored.joined_nics)[0]
@@ -263,7 +267,9 @@ def test_notes_and_tenants_know_references() -> None:
 def test_connections_are_checked_after_the_pass_that_removes_a_member(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    intent, passes, checked = {"site": joined(member(5))}, Passes(), list[str | None]()
+    intent = {"site": joined(member(5))}
+    passes = Passes()
+    checked = list[str | None]()
     loop: Any = SimpleNamespace(host="", snapshot=passes.snapshot)
     revoked = RevokedConnections(lambda: intent, loop, loop)
     monkeypatch.setattr(revoked, "_end_translated", lambda stored, _: checked.append(inner(stored.topology)))

@@ -23,9 +23,9 @@ def renumbered_joined_nics(stored: Stored, topology: Topology) -> tuple[JoinedNi
     The prediction uses the same algorithm as the real assignment (see `intent/joined_nic_allocation.py`).
     The real addresses can still differ if two hosts compete for the same free address.
     """
-    if not stored.joined_nics or shares_layout(
-        reuse_unchanged_objects(topology, stored.declared), stored.declared
-    ):
+    if not stored.joined_nics:
+        return stored.joined_nics
+    if shares_layout(reuse_unchanged_objects(topology, stored.declared), stored.declared):
         return stored.joined_nics
     members = sorted(
         effective(stored.joined_nics), key=lambda member: (member.network, member.domain, member.mac)
@@ -79,14 +79,13 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
             end = f"{name}:{interface_name}"
             is_vm = isinstance(node, Vm)
             consequence = _vm_consequence if is_vm else _namespace_consequence
+            lease_time = _describe_lease(old, former) if _has_dhcp(new, interface) else ""
             yield AddressChange(
                 name=name if is_vm and len(node.interfaces) == 1 else end,
                 interface=end,
                 old=former.ip,
                 new=interface.ip,
-                consequence=consequence(
-                    former, interface, _describe_lease(old, former) if _has_dhcp(new, interface) else ""
-                ),
+                consequence=consequence(former, interface, lease_time),
             )
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from pydantic import BaseModel
 
@@ -84,7 +84,9 @@ class _Comparison:
         old = self._old
         new = self._new
         subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
-        skipped = {*SECTION_KINDS, "links", "acls", *(() if old and new else ("name",))}
+        skipped = {*SECTION_KINDS, "links", "acls"}
+        if not (old and new):
+            skipped.add("name")
         yield from self._assertions()
         yield from self._object_changes(subject, _without_assertions(old), _without_assertions(new), skipped)
         for section in Topology.model_fields:
@@ -101,7 +103,8 @@ class _Comparison:
         """Return the changes of assertions. Those that take a guarantee away come first."""
         changes: list[DeclaredChange] = []
         for kind in ASSERTION_KINDS:
-            old, new = (getattr(side and side.expect, kind, ()) for side in (self._old, self._new))
+            old = getattr(self._old.expect, kind, ()) if self._old else ()
+            new = getattr(self._new.expect, kind, ()) if self._new else ()
             for old_index, new_index in pair_unordered(old, new, attrgetter("ends_text")):
                 old_item = _item_at(old, old_index)
                 new_item = _item_at(new, new_index)
@@ -123,9 +126,9 @@ class _Comparison:
         entity = entity_id(section, name)
         is_in_both = old is not None and new is not None
         # If a whole node is added or removed, do not list its interfaces and routes separately.
-        parts = (
-            [key for key in PART_KEYS if key in model.__dict__] if is_in_both or section != "nodes" else []
-        )
+        parts: list[str] = []
+        if is_in_both or section != "nodes":
+            parts = [key for key in PART_KEYS if key in model.__dict__]
         subject = _Subject(kind, name, entity)
         yield from self._object_changes(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
         for key in parts:
@@ -173,7 +176,9 @@ class _Comparison:
                 yield self._change(subject, old_target, new_target, fields)
 
     def _links(self, old: Sequence[Link], new: Sequence[Link]) -> Iterator[DeclaredChange]:
-        for old_index, new_index in pair_unordered(old, new, link_name) if old is not new else ():
+        if old is new:
+            return
+        for old_index, new_index in pair_unordered(old, new, link_name):
             old_link = _item_at(old, old_index)
             new_link = _item_at(new, new_index)
             link = new_link or old_link
@@ -243,8 +248,15 @@ class _Comparison:
     ) -> DeclaredChange:
         sources = self._old_sources if new is None else self._new_sources
         is_in_both = old is not None and new is not None
+        action: Literal["add", "change", "remove"]
+        if is_in_both:
+            action = "change"
+        elif old is None:
+            action = "add"
+        else:
+            action = "remove"
         return DeclaredChange(
-            action="change" if is_in_both else "add" if old is None else "remove",
+            action=action,
             kind=subject.kind,
             name=subject.name,
             entity=subject.entity,
@@ -268,18 +280,21 @@ def _forward_name(forward: Forward) -> str:
     return f"{forward.protocol} {address}{forward.port}"
 
 
-_LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str]]] = {
-    "routes": ("route", lambda route: str(route.to), {"to"}, ""),
-    "forwards": ("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
-}
-"""This table defines how a plan displays routes and port forwards.
+class _ListStyle(NamedTuple):
+    """How a plan displays the items of a list, such as routes or port forwards."""
 
-Each entry contains:
-- A label, such as 'route'.
-- A function that returns the display name of a route or port forward.
-- The fields to omit, because the display name already contains them.
-- The prefix that is used to look up the line in the topology file.
-"""
+    kind: str
+    name_of: Callable[[Any], str]
+    skipped: Collection[str]
+    """The fields to omit, because the name already contains them."""
+    prefix: str
+    """The text before an item's number in the path by which its line in the file is looked up."""
+
+
+_LISTS: Final[Mapping[str, _ListStyle]] = {
+    "routes": _ListStyle("route", lambda route: str(route.to), {"to"}, ""),
+    "forwards": _ListStyle("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
+}
 
 
 def _differing_entries(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
@@ -304,7 +319,9 @@ def _item_position(old_index: int | None, new_index: int | None) -> int:
 
     The first item has the position 1.
     """
-    return 1 + ((old_index or 0) if new_index is None else new_index)
+    if new_index is not None:
+        return new_index + 1
+    return (old_index or 0) + 1
 
 
 def _is_implied_vlan_link(link: Link) -> bool:

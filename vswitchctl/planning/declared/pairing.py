@@ -35,14 +35,20 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     # Pair the items by object identity, then by value, and then by name.
     # Identity is fastest, and works for most unchanged items (see topology/object_reuse.py).
     identities: tuple[Callable[[Any], Hashable], ...] = (id, normalize_value, name_of)
-    for identity in identities if old and new else ():
-        pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})
+    for identity in identities:
+        if not old or not new:
+            break
+        old_identities = {index: identity(old[index]) for index in old_indexes}
+        new_identities = {index: identity(new[index]) for index in new_indexes}
+        pairs = _match(old_identities, new_identities)
         paired_old = set(pairs.values())
         old_indexes = [index for index in old_indexes if index not in paired_old]
         new_indexes = [index for index in new_indexes if index not in pairs]
         if identity is name_of:
             changed = [(old_index, new_index) for new_index, old_index in pairs.items()]
-    return [*((index, None) for index in old_indexes), *changed, *((None, index) for index in new_indexes)]
+    removed: list[Pair] = [(index, None) for index in old_indexes]
+    added: list[Pair] = [(None, index) for index in new_indexes]
+    return removed + changed + added
 
 
 def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator[Pair]:
@@ -69,7 +75,9 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
     for old_indexes, new_indexes in blocks:
         candidates = [index for index in new_indexes if index not in moved]
         edited: dict[int, int] = {}
-        for old_index in (index for index in old_indexes if index not in moved_old):
+        for old_index in old_indexes:
+            if old_index in moved_old:
+                continue
             distances = [
                 _count_differing_keys(old[old_index], new[index]) for index in candidates[:MAX_EDIT_DISTANCE]
             ]
@@ -86,9 +94,13 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
 def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tuple[range, range]:
     """Return the index ranges of both lists that remain after removing their common prefix and suffix."""
     shorter = min(len(old), len(new))
-    start = next((index for index in range(shorter) if old[index] != new[index]), shorter)
-    end = next((index for index in range(shorter - start) if old[~index] != new[~index]), shorter - start)
-    return range(start, len(old) - end), range(start, len(new) - end)
+    prefix = 0
+    while prefix < shorter and old[prefix] == new[prefix]:
+        prefix += 1
+    suffix = 0
+    while prefix + suffix < shorter and old[-1 - suffix] == new[-1 - suffix]:
+        suffix += 1
+    return range(prefix, len(old) - suffix), range(prefix, len(new) - suffix)
 
 
 def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]:

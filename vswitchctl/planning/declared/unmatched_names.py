@@ -78,7 +78,8 @@ def _references_at(document: Topology, path: str) -> Sequence[str]:
     router = document.routers[name]
     if place[0] == "floating":
         return [list(router.floating.values())[index]]
-    return [text for text, _ in filter(None, map(split_reference_port, router.forwards[index].to))]
+    targets = [split_reference_port(target) for target in router.forwards[index].to]
+    return [reference for reference, _port in filter(None, targets)]
 
 
 def _uses(stored: Stored, paths: Iterable[str]) -> tuple[NameUse, ...]:

@@ -92,12 +92,13 @@ def _format_object(model: BaseModel) -> str:
 def format_fields(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
     """Format each field of a model object as YAML, omitting `skipped` fields and default values."""
     defaults = _defaults(type(model))
-    keys = {
-        key: format_value(value)
-        for key, value in model.__dict__.items()
-        if key not in skipped
-        and (key not in defaults or not (value is defaults[key] or value == defaults[key]))
-    }
+    keys = {}
+    for key, value in model.__dict__.items():
+        if key in skipped:
+            continue
+        is_default = key in defaults and (value is defaults[key] or value == defaults[key])
+        if not is_default:
+            keys[key] = format_value(value)
     if isinstance(model, Interface) and keys.pop("chosen", None) is not None:
         keys["ip"] = _format_addresses(model)
     return keys
@@ -144,7 +145,9 @@ def _format_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
     """Format the `items` that are not in `others`, followed by the number of unchanged items."""
     texts = list((Counter(map(format_value, items)) - Counter(map(format_value, others))).elements())
     unchanged = len(items) - len(texts)
-    return f"[{', '.join([*texts, f'({unchanged} unchanged)'] if unchanged else texts)}]"
+    if unchanged:
+        texts.append(f"({unchanged} unchanged)")
+    return f"[{', '.join(texts)}]"
 
 
 def _format_addresses(interface: Interface) -> str:

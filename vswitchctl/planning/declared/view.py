@@ -39,10 +39,10 @@ def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[D
     changes = declared_changes(_declaration(old), _declaration(new))
     unmatched = () if new is None else tuple(unmatched_names(new))
     if all(change.cosmetic for change in changes):
-        return DeclaredPlan(changes=changes, unmatched_vms=unmatched), TrafficSummary(
-            [], [], is_complete=True
-        )
-    before, after = (Topology(name="none") if side is None else side.topology for side in (old, new))
+        no_traffic = TrafficSummary([], [], is_complete=True)
+        return DeclaredPlan(changes=changes, unmatched_vms=unmatched), no_traffic
+    before = Topology(name="none") if old is None else old.topology
+    after = Topology(name="none") if new is None else new.topology
     summary = summarize_traffic(before, after, impact=impact)
     traffic = tuple(line.change for line in summary.lines)
     declared = DeclaredPlan(

@@ -77,11 +77,10 @@ class Comparison:
     def _may_connect(self, sender: Group, receiver: Group) -> bool:
         if sender.port.is_uplink or receiver.port.is_uplink:
             return sender is not receiver and not self._areas[sender].isdisjoint(self._areas[receiver])
-        return any(
-            a.site.ways.may_connect(a.port.network, b.port.network)
-            for a, b in ((sender.before, receiver.before), (sender.after, receiver.after))
-            if a and b
-        )
+        for a, b in ((sender.before, receiver.before), (sender.after, receiver.after)):
+            if a and b and a.site.ways.may_connect(a.port.network, b.port.network):
+                return True
+        return False
 
     def _side(self, group: Group, other: Group) -> Side:
         if not group.port.is_uplink:
@@ -188,7 +187,8 @@ def _find_inside(topology: Topology, outer: str, areas: frozenset[str]) -> Range
     """Return the addresses that belong to the topology, as seen from the uplinks of the network `outer`."""
     networks = topology.networks
     outsides = {router.outside for router in topology.routers.values()}
-    inner = (networks[name].subnets for name in areas & networks.keys() - outsides - {outer})
+    inner_names = areas & (networks.keys() - outsides - {outer})
+    inner = (networks[name].subnets for name in inner_names)
     own = subnets(networks[outer].subnets) if outer in networks else NOTHING
     declared = declared_addresses(topology).get(outer, NOTHING)
     return subnets(chain.from_iterable(inner)) | declared | (exit_only_addresses(topology) - own)

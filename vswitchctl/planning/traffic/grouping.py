@@ -113,10 +113,11 @@ class _Version:
         )
         outbound = policy.filter(station.acls, "out")
         inbound = policy.filter(station.acls, "in")
-        rules = (self._sign_filter(outbound), self._sign_filter(inbound))
+        sending = self._sign_filter(outbound)
+        receiving = self._sign_filter(inbound)
         if outbound.is_stateful and inbound.is_stateful:  # Conntrack admits every reply.
-            return _Signature(*(self._number((common, own)) for own in rules))
-        both = self._number((common, rules))
+            return _Signature(self._number((common, sending)), self._number((common, receiving)))
+        both = self._number((common, (sending, receiving)))
         return _Signature(both, both)
 
     def _sign_filter(self, rules: Filter) -> int:

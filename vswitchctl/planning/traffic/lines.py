@@ -93,7 +93,10 @@ def _describe(differences: Iterable[Difference]) -> Iterator[Line]:
     folded = _fold_possible(examples, services)
     for subject, example in examples.items():
         shown = folded.get(subject, subject)
-        if shown and (line := _make_line(shown, services[subject], example)):
+        if not shown:
+            continue
+        line = _make_line(shown, services[subject], example)
+        if line:
             yield line
 
 

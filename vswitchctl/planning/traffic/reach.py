@@ -108,12 +108,8 @@ def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> 
                     if first is not AddressKind.MULTICAST:  # No receiver accepts such a source.
                         placed = Box(senders, receivers, box.services)
                         _add(traffic, path._replace(kind=max(first, second)), way, placed)
-        if (
-            not way.entity
-            and sender.group.is_endpoint
-            and receiver.group.is_endpoint
-            and _passes_frames(a, b)
-        ):
+        is_between_endpoints = sender.group.is_endpoint and receiver.group.is_endpoint
+        if not way.entity and is_between_endpoints and _passes_frames(a, b):
             reach.certain[Path()].append(Box(sender.group.everyone, receiver.group.everyone, NON_IP))
     return reach
 

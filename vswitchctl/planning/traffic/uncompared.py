@@ -49,11 +49,10 @@ def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterato
             continue
         keys = [field.key.partition(".")[0] for field in change.fields]
         is_route_of_node = change.kind == "route" and not Section.ROUTERS.has(change.entity)
+        is_new_nic = change.action == "add" and change.kind in ("interface", "port group")
         if change.kind in UNKNOWN_NEIGHBOURS or is_route_of_node:
             yield f"{change.kind} {change.name}"
-        elif change.action == "change" or (
-            change.action == "add" and change.kind in ("interface", "port group")
-        ):
+        elif change.action == "change" or is_new_nic:
             yield from _unknown_keys(change.kind, change.name, keys)
         elif change.action == "add" and Section.NODES.has(change.entity):
             yield from _unknown_keys_of_interfaces(change.name, new)

@@ -74,8 +74,9 @@ class NetworkAddresses:
         for address in map(strip_prefix_length, addresses):
             if self._holders.get(address) == holder:
                 del self._holders[address]
-        for pool in self._pools.pools if self._pools else ():
-            pool.forget_used()
+        if self._pools:
+            for pool in self._pools.pools:
+                pool.forget_used()
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
@@ -148,7 +149,10 @@ def with_chosen_addresses(
     previous_addresses = _PreviousAddresses(former, topology)
     unassigned = list[tuple[str, Interface, str, SubnetPool]]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
-    for end, interface in (item for item in automatic.items() if item[1].network in networks):
+    in_known_networks = {
+        end: interface for end, interface in automatic.items() if interface.network in networks
+    }
+    for end, interface in in_known_networks.items():
         mac = macs[end]
         group_by_pool = networks[interface.network].group_by_pool
         static_by_pool = group_by_pool(interface.declared_ip)
@@ -167,9 +171,10 @@ def with_chosen_addresses(
     # Assign new addresses only after all existing interfaces have reclaimed their old addresses.
     for end, interface, mac, pool in unassigned:
         try:
-            chosen[end][pool] = free_address = pool.free(mac, used[interface.network])
+            free_address = pool.free(mac, used[interface.network])
         except Conflict as error:
             raise NoAddressLeft(f"{error.message} for interface '{end}'", error.remedy, end) from error
+        chosen[end][pool] = free_address
         used[interface.network].add(strip_prefix_length(free_address))
     ordered_addresses = {
         end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
@@ -272,8 +277,10 @@ def _with_addresses(topology: Topology, chosen: Mapping[str, Sequence[str]]) -> 
     for end, addresses in chosen.items():
         node, name = split_end(end)
         interface = topology.interface(end)
-        all_addresses = (*interface.declared_ip, *addresses) if interface is not None else ()
-        if interface is not None and (interface.ip, interface.chosen) != (all_addresses, tuple(addresses)):
+        if interface is None:
+            continue
+        all_addresses = (*interface.declared_ip, *addresses)
+        if interface.ip != all_addresses or interface.chosen != tuple(addresses):
             interfaces[node][name] = interface.model_copy(
                 update={"ip": all_addresses, "chosen": tuple(addresses)}
             )

@@ -65,7 +65,9 @@ class NamedAddresses:
     def in_network(self, name: str, subnets: Iterable[Span]) -> Iterator[Span]:
         """Yield the address ranges that `ip: auto` must avoid in one network, such as next hops."""
         yield from self._spans.get(name, ())
-        for subnet in subnets if name in self._next_hops else ():
+        if name not in self._next_hops:
+            return
+        for subnet in subnets:
             numbers = self._next_hops[name][subnet.version]
             inside = numbers[bisect_left(numbers, subnet.first) : bisect_right(numbers, subnet.last)]
             yield from (Span(subnet.version, number, number) for number in inside)
@@ -242,7 +244,10 @@ class SubnetPool:
 def slaac_identifier(mac: str) -> int:
     """Return the lower 64 bits of the SLAAC address for a MAC address (EUI-64, RFC 4291 appendix A)."""
     number = int(mac.replace(":", ""), 16)
-    return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
+    vendor_part = number >> 24
+    device_part = number & 0xFFFFFF
+    universal_bit = 1 << 57
+    return ((vendor_part << 40) | (0xFFFE << 24) | device_part) ^ universal_bit
 
 
 def _network_and_broadcast(subnet: AnyNetwork) -> Iterator[Span]:

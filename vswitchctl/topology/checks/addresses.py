@@ -5,9 +5,10 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
+from typing import NamedTuple
 
 from vswitchctl.model.document.spellings import as_numbers
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import Namespace
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
@@ -93,7 +94,7 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
     for placed in subject.interfaces:
         name = placed.interface.network
         network = subject.network(placed.interface.network)
-        keys = dict.fromkeys([(name, text.partition("/")[0]) for text in placed.interface.ip], placed.end)
+        keys = dict.fromkeys([(name, strip_prefix_length(text)) for text in placed.interface.ip], placed.end)
         is_unique = len(keys) == len(placed.interface.ip) and seen.keys().isdisjoint(keys)
         if is_unique and network is not None and _are_inside(placed.interface.ip, network.subnets):
             seen.update(keys)
@@ -102,15 +103,18 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
         for (address, path), text in zip(_addresses(placed), placed.interface.ip, strict=True):
             ip = address.ip
             # IP addresses are normalized when the topology is loaded, so they can be compared as strings.
-            key = (name, text.partition("/")[0])
+            key = (name, strip_prefix_length(text))
             if key in seen:
-                message = f"address {ip} is already used by endpoint '{seen[key]}' in network '{key[0]}'"
+                message = f"address {ip} is already used by endpoint '{seen[key]}' in network '{name}'"
                 yield Issue(path, message, "choose another address")
             seen.setdefault(key, placed.end)
             if _is_special(ip):
-                address_kind = (
-                    "multicast" if ip.is_multicast else "loopback" if ip.is_loopback else "unspecified"
-                )
+                if ip.is_multicast:
+                    address_kind = "multicast"
+                elif ip.is_loopback:
+                    address_kind = "loopback"
+                else:
+                    address_kind = "unspecified"
                 yield Issue(
                     path,
                     f"an interface cannot use the {address_kind} address {ip}",
@@ -134,8 +138,9 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
     ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
         number, host_bits = as_numbers(text) or (0, 0)
-        subnet = 6 if ":" in text else 4, number & ~host_bits, host_bits
-        if subnet not in ordinary_subnets or not 0 < number & host_bits < host_bits:
+        version = 6 if ":" in text else 4
+        subnet = (version, number & ~host_bits, host_bits)
+        if subnet not in ordinary_subnets or not 0 < (number & host_bits) < host_bits:
             return False
     return True
 
@@ -152,11 +157,22 @@ def _parse_ordinary_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int,
         (subnet.version, int(subnet.network_address), int(subnet.hostmask))
         for subnet in (*subnets, *_SPECIAL_SUBNETS)
     )
-    if any(a[0] == b[0] and a[1] | a[2] >= b[1] for a, b in pairwise(spans)):
-        return frozenset()
+    for (version, first, host_mask), (next_version, next_first, _) in pairwise(spans):
+        last = first | host_mask
+        if version == next_version and last >= next_first:
+            return frozenset()
     return frozenset(
         (subnet.version, int(subnet.network_address), int(subnet.hostmask)) for subnet in subnets
     )
+
+
+class _DeclaredSubnet(NamedTuple):
+    """The first and last address of a subnet, and its index in the subnets of its network."""
+
+    first: int
+    last: int
+    network: str
+    number: int
 
 
 def check_subnets_disjoint(subject: Subject) -> Iterator[Issue]:
@@ -164,36 +180,40 @@ def check_subnets_disjoint(subject: Subject) -> Iterator[Issue]:
 
     Subnets of different tenants may overlap, because tenants are isolated from each other.
     """
-    tenants: dict[tuple[str, int], list[tuple[int, int, str, int]]] = {}
+    tenants: dict[tuple[str, int], list[_DeclaredSubnet]] = {}
     for name, network in subject.topology.networks.items():
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
             first = int(subnet.network_address)
             last = int(subnet.broadcast_address)
-            tenants.setdefault((network.tenant, subnet.version), []).append((first, -last, name, number))
+            declared = _DeclaredSubnet(first, last, name, number)
+            tenants.setdefault((network.tenant, subnet.version), []).append(declared)
     order = {name: position for position, name in enumerate(subject.topology.networks)}
     for (tenant, _), subnets in tenants.items():
-        widest: tuple[int, int, str, int] | None = None
-        for span in sorted(subnets):
-            if widest is None or span[0] > -widest[1]:
+        widest: _DeclaredSubnet | None = None
+        # Of the subnets that begin at the same address, the widest comes first.
+        for span in sorted(
+            subnets, key=lambda entry: (entry.first, -entry.last, entry.network, entry.number)
+        ):
+            if widest is None or span.first > widest.last:
                 widest = span
                 continue
-            earlier, later = sorted((widest, span), key=lambda entry: (order[entry[2]], entry[3]))
-            yield _build_overlap_issue(subject, tenant, earlier[2:], later[2:])
+            earlier, later = sorted((widest, span), key=lambda entry: (order[entry.network], entry.number))
+            yield _build_overlap_issue(subject, tenant, earlier, later)
 
 
 def _build_overlap_issue(
-    subject: Subject, tenant: str, earlier: tuple[str, int], later: tuple[str, int]
+    subject: Subject, tenant: str, earlier: _DeclaredSubnet, later: _DeclaredSubnet
 ) -> Issue:
     networks = subject.topology.networks
-    subnet = networks[later[0]].subnets[later[1]]
-    overlapped = networks[earlier[0]].subnets[earlier[1]]
+    subnet = networks[later.network].subnets[later.number]
+    overlapped = networks[earlier.network].subnets[earlier.number]
     message = (
-        f"subnet {subnet} overlaps subnet {overlapped} of network '{earlier[0]}', and both subnets belong to "
-        f"tenant '{tenant}'"
+        f"subnet {subnet} overlaps subnet {overlapped} of network '{earlier.network}', and both subnets "
+        f"belong to tenant '{tenant}'"
     )
     return Issue(
-        ("networks", later[0], "subnets", later[1]),
+        ("networks", later.network, "subnets", later.number),
         message,
         "choose a subnet that does not overlap the tenant's other subnets",
     )
@@ -284,9 +304,8 @@ def _on_link_versions(addresses: tuple[str, ...]) -> frozenset[int]:
 def routes(subject: Subject) -> Iterator[Issue]:
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Namespace) and node.routes:
-            yield from _check_namespace_routes(
-                name, node, {gateway for _, gateway in find_off_prefix_gateways(subject.topology, node)}
-            )
+            gateways = {gateway for _, gateway in find_off_prefix_gateways(subject.topology, node)}
+            yield from _check_namespace_routes(name, node, gateways)
 
 
 def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
@@ -360,6 +379,7 @@ def check_mtus(subject: Subject) -> Iterator[Issue]:
         if network is None or mtu is None:
             continue
         path = (*placed.path, "mtu")
+        path_mtu = path_mtus.get(name, mtu)
         if mtu > network.mtu:
             message = f"MTU {mtu} is larger than the MTU of network '{name}', which is {network.mtu}"
             yield Issue(
@@ -367,7 +387,7 @@ def check_mtus(subject: Subject) -> Iterator[Issue]:
                 message,
                 f"set the interface's 'mtu' to at most {network.mtu}, or raise the network's 'mtu'",
             )
-        elif mtu > (path_mtu := path_mtus.get(name, mtu)):
+        elif mtu > path_mtu:
             message = (
                 f"MTU {mtu} is too large for the tunnels between the hosts, which carry packets of at most "
                 f"{path_mtu} bytes"

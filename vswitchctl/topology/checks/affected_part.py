@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from functools import cache
-from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from pydantic import BaseModel
 
 from vswitchctl.model.document.used_keys import endpoint_references
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import Bridge, HostPort, Link, Namespace, Node, Topology, Vm
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
 from vswitchctl.topology.queries.dhcp import host_name
@@ -64,7 +64,13 @@ class EndpointIndex:
         self.link_owners: list[str] = []
         for link in topology.links:
             first, second = link.ends
-            end = first if second in infrastructure else second if first in infrastructure else ""
+            if second in infrastructure:
+                end = first
+            elif first in infrastructure:
+                end = second
+            else:
+                end = ""
+            # This runs for every link on every write, and `split_end` is slower.
             name = end.partition(":")[0]
             links[name if name in nodes else ""].append(link)
             self.link_owners.append(name)
@@ -105,11 +111,12 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
     # The check of guaranteed bandwidth (`min_rate`) needs all endpoints, because it adds up their rates.
     if not new.has_same_context or any(profile.min_rate for profile in topology.qos.values()):
         return None
-    changed = [
-        index.endpoints[name] for index in (old, new) for name in new.changed if name in index.endpoints
-    ]
+    changed: list[_Endpoint] = []
+    for index in (old, new):
+        changed += [index.endpoints[name] for name in new.changed if name in index.endpoints]
     identifiers = set(_list_references(topology)) | find_nodes_for_mirror_checks(topology)
-    for endpoint in (*changed, *(new.endpoints[name] for name in required if name in new.endpoints)):
+    required_endpoints = [new.endpoints[name] for name in required if name in new.endpoints]
+    for endpoint in changed + required_endpoints:
         identifiers |= endpoint.identifiers
     unaffected = {
         name
@@ -117,9 +124,8 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
         if endpoint.is_ordinary and identifiers.isdisjoint(endpoint.identifiers)
     }
     # Paths and MTUs depend on the set of bridges at which each network has endpoints.
-    if old.representatives.keys() != new.representatives.keys() or not all(
-        endpoint.is_ordinary for endpoint in changed
-    ):
+    has_same_bridges = old.representatives.keys() == new.representatives.keys()
+    if not has_same_bridges or not all(endpoint.is_ordinary for endpoint in changed):
         unaffected.difference_update(new.representatives.values())
     elif any(network.libvirt for network in topology.networks.values()):
         unaffected.difference_update(_list_spanning_endpoints(new))
@@ -148,13 +154,13 @@ def _list_spanning_endpoints(index: EndpointIndex) -> Iterator[str]:
 
 def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, links: list[Link]) -> _Endpoint:
     identifiers = {name, host_name(name), node.domain if isinstance(node, Vm) else name}
-    identifiers.update(end.partition(":")[0] for _, end in endpoint_references(node))
+    identifiers.update(split_end(end).node for _, end in endpoint_references(node))
     peers = {end: peer for link in links for end, peer in link.ways}
     attachments = []
     for interface_name, interface in node.interfaces.items():
         end = f"{name}:{interface_name}"
         identifiers.add(topology.endpoint_mac(end))
-        identifiers.update(address.partition("/")[0] for address in interface.ip)
+        identifiers.update(map(strip_prefix_length, interface.ip))
         identifiers.update(pair.mac for pair in interface.allowed if pair.mac)
         if end in peers:
             attachments.append((interface.network, peers[end]))
@@ -185,4 +191,8 @@ def _list_references(topology: Topology) -> Iterator[str]:
         texts += (target for forward in router.forwards for target in forward.to)
     for text in texts:
         # A reference has the form NODE:INTERFACE:PORT or NETWORK/DOMAIN:MAC, and a domain may contain colons.
-        yield from accumulate(text.split("/", 1)[-1].split(":"), "{}:{}".format)
+        # Any part that ends before a colon may therefore be the name: yield 'a', 'a:b' and 'a:b:c'.
+        without_network = text.split("/", 1)[-1]
+        parts = without_network.split(":")
+        for count in range(1, len(parts) + 1):
+            yield ":".join(parts[:count])

@@ -94,26 +94,19 @@ def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Ite
         for end, interface in known.endpoints().items()
         for text in interface.chosen or ()
     }
-    networks = topology.networks.items() if holders else ()
-    reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in networks}
-    for end, interface in topology.endpoints().items() if holders else ():
-        for text in interface.declared_ip:
-            holder = holders.get((interface.network, strip_prefix_length(text)), end)
+    if not holders:
+        return
+    reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in topology.networks.items()}
+    for end, interface in topology.endpoints().items():
+        for address in map(strip_prefix_length, interface.declared_ip):
+            holder = holders.get((interface.network, address), end)
             holder_interface = topology.interface(holder)
-            if (
-                holder == end
-                or holder_interface is None
-                or holder_interface.chosen is None
-                or reserved.get(interface.network, SpanSet(())).overlapping(
-                    Span.of(strip_prefix_length(text))
-                )
-            ):
+            if holder == end or holder_interface is None or holder_interface.chosen is None:
+                continue
+            if reserved.get(interface.network, SpanSet(())).overlapping(Span.of(address)):
                 continue
             node, name = split_end(end)
-            message = (
-                f"address {strip_prefix_length(text)} is already "
-                f"assigned automatically to endpoint '{holder}'"
-            )
+            message = f"address {address} is already assigned automatically to endpoint '{holder}'"
             remedy = (
                 "choose another address. Alternatively, add the conflicting address to the 'reserved' list "
                 f"of network '{interface.network}'. Endpoint '{holder}' then releases the address and gets "

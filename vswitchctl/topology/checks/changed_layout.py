@@ -65,5 +65,10 @@ class ChangedLayoutCheck:
         # endpoint lists and the link indexes in these warnings.
         if any(path[:1] == ("links",) or (path[:1] != ("nodes",) and len(path) <= 2) for path in paths):
             return False
-        part = find_affected_part(last.endpoints, new, {str(path[1]) for path in paths if path[0] == "nodes"})
-        return part is not None and tuple(islice(self._check(Subject(part)), len(paths) + 1)) == last.warnings
+        warned_nodes = {str(path[1]) for path in paths if path[0] == "nodes"}
+        part = find_affected_part(last.endpoints, new, warned_nodes)
+        if part is None:
+            return False
+        # One more issue than before is enough to show a difference.
+        issues = tuple(islice(self._check(Subject(part)), len(paths) + 1))
+        return issues == last.warnings

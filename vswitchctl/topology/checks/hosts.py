@@ -55,11 +55,10 @@ def check_links_between_hosts(subject: Subject) -> Iterator[Issue]:
         host_a, host_b = (node_hosts.get(split_end(end).node) for end in wired.link.ends)
         if host_a is None or host_b is None:
             continue
-        yield from (
-            _check_cross_host_link(wired, host_a, host_b)
-            if host_a != host_b
-            else _check_same_host_link(wired)
-        )
+        if host_a != host_b:
+            yield from _check_cross_host_link(wired, host_a, host_b)
+        else:
+            yield from _check_same_host_link(wired)
 
 
 def _check_overlay_link(wired: WiredLink) -> Iterator[Issue]:

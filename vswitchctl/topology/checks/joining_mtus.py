@@ -18,10 +18,10 @@ def check_mtus_after_joining(subject: Subject) -> Iterator[Issue]:
         return
     current = network_mtus(topology)
     for name, mtu in find_mtus_after_joining(topology, subject.joining_bridges.of).items():
+        if mtu >= current[name]:
+            continue
         # A network that has only uplinks has no interface whose MTU could drop.
-        if mtu < current[name] and (
-            topology.networks[name].libvirt or any(":" in end for end in subject.wires.attached[name])
-        ):
+        if topology.networks[name].libvirt or any(":" in end for end in subject.wires.attached[name]):
             message = (
                 f"the MTU of network '{name}' will drop from {current[name]} to {mtu} without a plan when "
                 "VMs join on further hosts, because of the tunnels. Running VMs then lose large packets"

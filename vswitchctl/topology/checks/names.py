@@ -94,9 +94,11 @@ def check_bridge_devices(subject: Subject) -> Iterator[Issue]:
     """Check that the key `device` of a Linux bridge names no device that another node of its host uses."""
     nodes = subject.topology.nodes
     renamed = {name: device for name, device in linux_bridge_devices(nodes).items() if device != name}
-    hosts = placement(subject.topology) if renamed else {}
+    if not renamed:
+        return
+    hosts = placement(subject.topology)
     users: dict[tuple[str | None, str], str] = {}
-    for name, node in nodes.items() if renamed else ():
+    for name, node in nodes.items():
         if isinstance(node, Uplink):
             users |= {(hosts.get(name), device): name for device in node.interfaces}
         elif isinstance(node, Bridge | LinuxBridge) and name not in renamed:
@@ -118,6 +120,7 @@ def check_uplink_devices(subject: Subject) -> Iterator[Issue]:
         path = ("nodes", name, "interface")
         for device in node.interfaces:
             host_device = node_hosts.get(name), device
+            is_bridge = isinstance(subject.topology.nodes.get(device), Bridge | LinuxBridge)
             if seen.get(host_device) == name:
                 yield Issue(
                     path, f"interface {shown(device)} is listed twice", "list each interface only once"
@@ -129,9 +132,7 @@ def check_uplink_devices(subject: Subject) -> Iterator[Issue]:
                     message,
                     "declare only one uplink for the device, and use 'trunk' to carry several networks",
                 )
-            elif node_hosts.get(device) == host_device[0] and isinstance(
-                subject.topology.nodes.get(device), Bridge | LinuxBridge
-            ):
+            elif is_bridge and node_hosts.get(device) == node_hosts.get(name):
                 yield Issue(
                     path,
                     f"device {shown(device)} is a bridge of this topology, so an uplink cannot use it",
@@ -179,11 +180,8 @@ def check_policy_descriptions(subject: Subject) -> Iterator[Issue]:
     described: list[tuple[Path, str]] = [
         (("groups", name), group.description) for name, group in subject.groups.items()
     ]
-    described += [
-        (("acls", name, number), rule.description)
-        for name, rules in subject.acls.items()
-        for number, rule in enumerate(rules)
-    ]
+    for name, rules in subject.acls.items():
+        described += [(("acls", name, number), rule.description) for number, rule in enumerate(rules)]
     yield from _check_printable(described)
 
 

@@ -136,19 +136,15 @@ def check_expectations(subject: Subject) -> Iterator[Issue]:
         for position, end in enumerate(group):
             yield from _check_expected_endpoint(subject, end, (*path, position))
             if end in seen:
-                message = (
-                    f"endpoint {shown(end)} is listed twice in this group"
-                    if seen[end] == number
-                    else (
+                if seen[end] == number:
+                    message = f"endpoint {shown(end)} is listed twice in this group"
+                    remedy = "remove the duplicate"
+                else:
+                    message = (
                         f"endpoint {shown(end)} can be in only one group, but is already listed in the "
                         f"group expect.reachable[{seen[end]}]"
                     )
-                )
-                remedy = (
-                    "remove the duplicate"
-                    if seen[end] == number
-                    else "merge the two groups if all of their endpoints should reach each other"
-                )
+                    remedy = "merge the two groups if all of their endpoints should reach each other"
                 yield Issue((*path, position), message, remedy)
             seen.setdefault(end, number)
         yield from _check_group_connected(subject, group, path)

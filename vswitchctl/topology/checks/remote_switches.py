@@ -77,9 +77,9 @@ def check_managing_hosts(subject: Subject) -> Iterator[Issue]:
                 f"bridge '{name}' is on a remote switch, but does not specify which host manages the switch"
             )
             yield Issue(path, message, f"set 'host' to one of these hosts: {', '.join(hosts)}")
-        first_name, first_bridge = (
-            first_bridges.setdefault(node.switch, (name, node)) if node.ovsdb is not None else (name, node)
-        )
+        if node.ovsdb is None:
+            continue
+        first_name, first_bridge = first_bridges.setdefault(node.switch, (name, node))
         for key in ("host", "address"):
             if getattr(first_bridge, key) != getattr(node, key):
                 message = (

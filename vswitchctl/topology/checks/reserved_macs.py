@@ -33,7 +33,10 @@ def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
             )
     for name, hops in reserved.next_hops.items():
         for hop in hops:
-            if hop.mac is not None and (use := reserved.derived_use(name, hop.mac)):
+            if hop.mac is None:
+                continue
+            use = reserved.derived_use(name, hop.mac)
+            if use:
                 macs = [route.mac for route in topology.routers[hop.router].routes]
                 yield _issue(("routers", hop.router, "routes", macs.index(hop.mac), "mac"), hop.mac, use)
 
@@ -47,7 +50,10 @@ def _check_allowed_pairs(
     exception lets an interface share a virtual IP (VRRP) with an external router.
     """
     for number, pair in enumerate(pairs):
-        if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:
+        if pair.mac is None:
+            continue
+        use = reserved.use(network, pair.mac)
+        if use is None:
             continue
         hop = reserved.next_hop(network, pair.mac)
         ranges = (ip_network(entry.ip) for entry in pairs if entry.ip is not None)

@@ -115,15 +115,13 @@ def placed_interfaces(
     nodes: Mapping[str, Node], wanted: Callable[[Namespace | Vm, Interface], bool] = lambda *_: True
 ) -> Iterator[PlacedInterface]:
     """Yield each interface of a namespace or VM for which the filter `wanted` returns true."""
-    return (
-        PlacedInterface(
-            f"{name}:{interface_name}", ("nodes", name, "interfaces", interface_name), node, interface
-        )
-        for name, node in nodes.items()
-        if isinstance(node, (Namespace, Vm))
-        for interface_name, interface in node.interfaces.items()
-        if wanted(node, interface)
-    )
+    for name, node in nodes.items():
+        if not isinstance(node, (Namespace, Vm)):
+            continue
+        for interface_name, interface in node.interfaces.items():
+            if wanted(node, interface):
+                path = ("nodes", name, "interfaces", interface_name)
+                yield PlacedInterface(f"{name}:{interface_name}", path, node, interface)
 
 
 def has_vlans(node: Namespace | Vm, interface: str) -> bool:
@@ -211,16 +209,16 @@ class Subject:
     @cached_property
     def port_groups(self) -> tuple[PlacedInterface, ...]:
         """Return each port group as the interface that a VM gets when it joins the group."""
-        return tuple(
-            PlacedInterface(
-                f"{name}/{group_name}",
-                ("networks", name, "portgroups", group_name),
-                Vm(kind="vm", tenant=network.tenant, domain=group_name),
-                Interface(network=name, description=group.description, **interface_settings(group)),
-            )
-            for name, network in self.topology.networks.items()
-            for group_name, group in network.portgroups.items()
-        )
+        groups = []
+        for name, network in self.topology.networks.items():
+            for group_name, group in network.portgroups.items():
+                path = ("networks", name, "portgroups", group_name)
+                vm = Vm(kind="vm", tenant=network.tenant, domain=group_name)
+                interface = Interface(
+                    network=name, description=group.description, **interface_settings(group)
+                )
+                groups.append(PlacedInterface(f"{name}/{group_name}", path, vm, interface))
+        return tuple(groups)
 
     @cached_property
     def interfaces_and_groups(self) -> tuple[PlacedInterface, ...]:
@@ -309,7 +307,10 @@ class Subject:
         uplinks = defaultdict[str, list[str]](list)
         for name, node in self.topology.nodes.items():
             if isinstance(node, Uplink):
-                for network in {*node.trunk, *([node.network] if node.network else [])}:
+                networks = set(node.trunk)
+                if node.network:
+                    networks.add(node.network)
+                for network in networks:
                     uplinks[network].append(name)
         return uplinks
 
@@ -318,12 +319,12 @@ class Subject:
         """Return a pair (neighbor name, bridge name) for every link to a Linux bridge."""
         if LinuxBridge not in set(map(type, self.topology.nodes.values())):
             return ()
-        return tuple(
-            (end, peer)
-            for link in self.wired
-            for end, _, peer in link.nodes
-            if isinstance(self.node_of(peer), LinuxBridge)
-        )
+        pairs = []
+        for link in self.wired:
+            for end, _, peer in link.nodes:
+                if isinstance(self.node_of(peer), LinuxBridge):
+                    pairs.append((end, peer))
+        return tuple(pairs)
 
     def node_of(self, end: str) -> Node | None:
         """Return the node for a reference of the form 'node' or 'node:interface'.

@@ -15,15 +15,16 @@ def check_vlan_links(subject: Subject) -> Iterator[Issue]:
 
     Also report each interface name that contains an invalid VLAN tag.
     """
-    switches = {
-        end: peer
-        for wired in subject.wired
-        if wired.link.kind != "vlan"
-        for end, node, peer in wired.nodes
-        if isinstance(node, EndpointNode)
-    }
+    switches = {}
     for wired in subject.wired:
-        for end, node, peer in wired.nodes if wired.link.kind == "vlan" else ():
+        if wired.link.kind == "vlan":
+            continue
+        for end, node, peer in wired.nodes:
+            if isinstance(node, EndpointNode):
+                switches[end] = peer
+    vlan_links = [wired for wired in subject.wired if wired.link.kind == "vlan"]
+    for wired in vlan_links:
+        for end, node, peer in wired.nodes:
             if not isinstance(node, EndpointNode):
                 continue
             carrier = carrier_of(end)
@@ -63,7 +64,9 @@ def check_no_separate_links(subject: Subject) -> Iterator[Issue]:
     frames of that TAP device.
     """
     for wired in subject.wired:
-        for end, node, _ in wired.nodes if wired.link.kind != "vlan" else ():
+        if wired.link.kind == "vlan":
+            continue
+        for end, node, _ in wired.nodes:
             if isinstance(node, Vm) and tag_of(end):
                 message = (
                     f"VLAN interface '{end}' cannot have its own link, because it uses the link of its NIC"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
@@ -74,9 +74,8 @@ def portgroup_issues(subject: Subject, text: str, path: Path) -> Iterator[Issue]
 
     Every libvirt network has the port group 'default', even if the file does not declare that group.
     """
-    name, slash, group = text.partition("/")
     networks = subject.topology.networks
-    if not slash:
+    if "/" not in text:
         owners = (owner for owner, network in networks.items() if text in network.portgroups)
         example = f"{text}/{DEFAULT_GROUP}" if text in networks else f"{next(owners, 'web')}/{text}"
         remedy = f"write NETWORK/NAME, for example {shown(example)}"
@@ -86,8 +85,12 @@ def portgroup_issues(subject: Subject, text: str, path: Path) -> Iterator[Issue]
             remedy,
         )
         return
+    name, group = split_portgroup(text)
     yield from _network_issues(subject, name, path)
-    if name in networks and group not in (groups := {*networks[name].portgroups, DEFAULT_GROUP}):
+    if name not in networks:
+        return
+    groups = {*networks[name].portgroups, DEFAULT_GROUP}
+    if group not in groups:
         remedy = subject.suggestion(group, sorted(groups), "choose one of the network's port groups:")
         yield Issue(path, f"network '{name}' has no port group {shown(group)}", remedy)
 
@@ -117,16 +120,16 @@ def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collecti
     the preferred network names for that example.
     """
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
-    node = text.partition(":")[0]
+    node = split_end(text).node
     in_libvirt = libvirt_names(subject.topology)
     if in_libvirt and node not in subject.topology.nodes:
         network = next((name for name in in_libvirt if name in networks), next(iter(in_libvirt)))
         example = shown(f"{network}/{node}")
         hint = f"for a VM that joins a network through libvirt, write NETWORK/DOMAIN, such as {example}"
-        if remedy:
-            remedy = (
-                f"{remedy} Otherwise, {hint}" if remedy.endswith("?") else f"{remedy}. Alternatively, {hint}"
-            )
-        else:
+        if not remedy:
             remedy = hint
+        elif remedy.endswith("?"):
+            remedy = f"{remedy} Otherwise, {hint}"
+        else:
+            remedy = f"{remedy}. Alternatively, {hint}"
     return Issue(path, f"unknown endpoint {shown(text)}", remedy)

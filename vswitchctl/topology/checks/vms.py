@@ -15,9 +15,11 @@ def check_unique_nics(subject: Subject) -> Iterator[Issue]:
     for placed in subject.interfaces:
         if not isinstance(placed.node, Vm):
             continue
-        key = (placed.node.domain, str(placed.path[-1]))
+        domain = placed.node.domain
+        nic = str(placed.path[-1])
+        key = (domain, nic)
         if key in seen:
-            message = f"NIC {key[1]} of VM '{key[0]}' is already declared as endpoint '{seen[key]}'"
+            message = f"NIC {nic} of VM '{domain}' is already declared as endpoint '{seen[key]}'"
             yield Issue(placed.path, message, "declare each NIC of a VM only once")
         seen.setdefault(key, placed.end)
 

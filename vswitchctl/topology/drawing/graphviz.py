@@ -238,11 +238,8 @@ def _edge_statements(drawing: Drawing) -> Iterator[str]:
 def _trunk_link_attributes(drawing: Drawing, link: Link, in_loop: bool) -> str:
     status = drawing.of(Section.LINKS.id(link_name(link)))
     colour = STATUS_COLOURS.get(status, _INK if in_loop else NEUTRAL)
-    label = (
-        f"<{_with_white_background(_in_small_font(format_link_label(link)) + _format_status(status))}>"
-        if format_link_label(link) or status
-        else ""
-    )
+    text = _in_small_font(format_link_label(link)) + _format_status(status)
+    label = f"<{_with_white_background(text)}>" if text else ""
     style = "dashed" if link.kind == "veth" else "solid"
     penwidth = "2.6" if in_loop else "1.6"
     return _format_attributes(color=colour, penwidth=penwidth, style=style, len=_TRUNK_INCHES, label=label)

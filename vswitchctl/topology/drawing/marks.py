@@ -145,5 +145,7 @@ class Drawing:
 
 def format_link_label(link: Link) -> str:
     """Return a label such as 'veth, cost 10' with the link's kind and cost, omitting default values."""
-    words = [link.kind] if link.kind != "auto" else []
-    return ", ".join([*words, *([f"cost {link.cost}"] if link.cost != 1 else [])])
+    words: list[str] = [link.kind] if link.kind != "auto" else []
+    if link.cost != 1:
+        words.append(f"cost {link.cost}")
+    return ", ".join(words)

@@ -103,7 +103,9 @@ def _network_of(drawing: Drawing, attached: Attached) -> str:
     node = drawing.topology.nodes.get(attached.node)
     if isinstance(node, EndpointNode) and attached.interface in node.interfaces:
         return node.interfaces[attached.interface].network
-    return node.network or "" if isinstance(node, Uplink) else ""
+    if isinstance(node, Uplink):
+        return node.network or ""
+    return ""
 
 
 def _format_endpoint(drawing: Drawing, attached: Attached) -> Text:
@@ -163,7 +165,8 @@ def _find_unlinked(drawing: Drawing) -> Iterator[str]:
     linked_ends = {end for link in drawing.topology.links for end in link.ends}
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, EndpointNode):
-            yield from (f"{name}:{i}" for i in node.interfaces if f"{name}:{i}" not in linked_ends)
+            ends = [f"{name}:{interface}" for interface in node.interfaces]
+            yield from (end for end in ends if end not in linked_ends)
         elif isinstance(node, Uplink) and name not in linked_ends:
             yield name
 

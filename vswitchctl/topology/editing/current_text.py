@@ -142,7 +142,8 @@ def _leave_tenant_implied(written: Data, old: Data, new: Data) -> None:
     is_same_tenant = old["tenants"].keys() == new.get("tenants", {}).keys()
     if not written.get("tenants") and old["tenants"] != new.get("tenants"):
         del old["tenants"]
-    for data in (old, new) if is_same_tenant else (old,):
+    versions = (old, new) if is_same_tenant else (old,)
+    for data in versions:
         for section in ("networks", "nodes", "routers"):
             for name, entry in data.get(section, {}).items():
                 if is_same_tenant or name in (written.get(section) or ()):

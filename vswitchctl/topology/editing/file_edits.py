@@ -91,10 +91,12 @@ def _edited_list(value: Any, edit: FileEdit, depth: int, index: int) -> Any:
     if is_last_step and edit.op == "move":
         _check_index(edit, edit.index, len(items) - 1)
         items.insert(edit.index or 0, items.pop(index))
-    elif (item := _edited(items[index], edit, depth + 1)) is None:
-        del items[index]
     else:
-        items[index] = item
+        item = _edited(items[index], edit, depth + 1)
+        if item is None:
+            del items[index]
+        else:
+            items[index] = item
     return items[0] if len(items) == 1 and not isinstance(value, list) else items
 
 

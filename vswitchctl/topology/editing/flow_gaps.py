@@ -37,13 +37,16 @@ def join_entries(
     ends = [node.inside, *(entry.end for entry in node.entries)]
     gaps = [_read_gap(text[end:start]) for end, start in zip(ends, starts, strict=True)]
     sample = starts[min(1, count - 1)]
-    usual_lead = "\n" + " " * layout.column(sample) if count and layout.starts_line(sample) else " "
+    is_multiline = count and layout.starts_line(sample)
+    usual_lead = "\n" + " " * layout.column(sample) if is_multiline else " "
     remarks = {index: gap.remark for index, gap in enumerate(gaps[1:])}
     leads = {index: gap.lead for index, gap in enumerate(gaps) if index}
     parts = [text[node.start : node.inside]]
+    closing_bracket = text[node.end - 1]
     if not count or not entries:
         parts.append(", ".join(entry for _, entry in entries))
-        return "".join(parts) + text[node.end - 1], COMMENT.findall("\n".join(gap.text for gap in gaps))
+        comments = COMMENT.findall("\n".join(gap.text for gap in gaps))
+        return "".join(parts) + closing_bracket, comments
     parts.append(gaps[0].text)
     # The closing bracket counts as one more entry.
     for (index, entry), (following, _) in pairwise([*entries, (count, "")]):
@@ -53,14 +56,15 @@ def join_entries(
             continue
         lead = usual_lead if following is None else leads.pop(following, usual_lead)
         remark = remarks.pop(index) if index is not None and lead.startswith("\n") else ""
-        parts += (entry, "," if following != count or gaps[-1].has_comma else "", remark, lead)
-    return "".join(parts) + text[node.end - 1], COMMENT.findall(
-        "\n".join((*remarks.values(), *leads.values()))
-    )
+        comma = "," if following != count or gaps[-1].has_comma else ""
+        parts += (entry, comma, remark, lead)
+    unused_gaps = [*remarks.values(), *leads.values()]
+    return "".join(parts) + closing_bracket, COMMENT.findall("\n".join(unused_gaps))
 
 
 def _read_gap(text: str) -> _Gap:
     comma = _UP_TO_COMMA.match(text)
     rest = comma[1] + text[comma.end() :] if comma else text
-    remark = _REMARK.match(rest)
-    return _Gap(text, bool(comma), remark[0] if remark else "", rest[remark.end() if remark else 0 :])
+    match = _REMARK.match(rest)
+    remark = match[0] if match else ""
+    return _Gap(text, has_comma=bool(comma), remark=remark, lead=rest.removeprefix(remark))

@@ -20,13 +20,16 @@ def with_newlines(raw: str) -> str:
 def with_line_ends_of(raw: str, text: str) -> str:
     """Undo `with_newlines` for an edited text. A new line gets the most common line end of `raw`."""
     parts = _LINE_END.split(raw.removeprefix(BYTE_ORDER_MARK))
-    usual = next((end for end, _ in Counter(parts[1::2]).most_common(1)), "\n")
+    old_lines = parts[::2]
+    old_ends = parts[1::2]
+    counts = Counter(old_ends)
+    usual = max(counts, key=counts.__getitem__, default="\n")
     known = defaultdict[str, deque[str]](deque)
-    for line, end in zip(parts[::2], parts[1::2], strict=False):
+    for line, end in zip(old_lines, old_ends, strict=False):
         known[line].append(end)
     lines = text.removesuffix("\n").split("\n")
     ends = [known[line].popleft() if known[line] else usual for line in lines]
-    if parts[-1]:
+    if old_lines[-1]:  # The last line of the file has no line end.
         ends[-1] = ""
     mark = BYTE_ORDER_MARK if raw.startswith(BYTE_ORDER_MARK) else ""
     return mark + "".join(line + end for line, end in zip(lines, ends, strict=True))

@@ -16,7 +16,9 @@ def fingerprint(value: Any) -> str:
 
 def as_list(value: Any) -> list[Any]:
     """Return the items of a key that takes one value or a list."""
-    return list(value) if isinstance(value, list) else [] if value is None else [value]
+    if value is None:
+        return []
+    return list(value) if isinstance(value, list) else [value]
 
 
 def find_origins(old: Sequence[Any], new: Sequence[Any]) -> list[int | None]:
@@ -29,9 +31,10 @@ def find_origins(old: Sequence[Any], new: Sequence[Any]) -> list[int | None]:
     origins: list[int | None] = [None] * len(new)
     differences = []
     unmatched = defaultdict[str, deque[int]](deque)
-    for tag, *bounds in SequenceMatcher(None, old_prints, new_prints, autojunk=False).get_opcodes():
-        before = range(*bounds[:2])
-        after = range(*bounds[2:])
+    matcher = SequenceMatcher(None, old_prints, new_prints, autojunk=False)
+    for tag, old_start, old_stop, new_start, new_stop in matcher.get_opcodes():
+        before = range(old_start, old_stop)
+        after = range(new_start, new_stop)
         if tag == "equal":
             origins[after.start : after.stop] = before
             continue

@@ -23,11 +23,10 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     listed = as_list(written.get("links"))
     remaining = dict(zip(_identities(new), new, strict=True))
     old_identities = _identities(old)
-    entries = [
-        carry_over(entry, link, remaining.pop(identity), ("links", index))
-        for index, (entry, link, identity) in enumerate(zip(listed, old, old_identities, strict=False))
-        if identity in remaining
-    ]
+    entries = []
+    for index, (entry, link, identity) in enumerate(zip(listed, old, old_identities, strict=False)):
+        if identity in remaining:
+            entries.append(carry_over(entry, link, remaining.pop(identity), ("links", index)))
     implied = dict(zip(old_identities[len(listed) :], old[len(listed) :], strict=True))
     by_node = defaultdict[str, list[Data]](list)
     for identity, link in remaining.items():

@@ -18,7 +18,8 @@ def carry_over(written: Any, old: Any, new: Any, path: Path = ()) -> Any:
         return written
     if len(path) == 1 and isinstance(written, dict | None) and isinstance(old or new, dict):
         # Short forms add entries to a section, which need not be written as long as they stay the same.
-        return _carry_keys(written or {}, old or {}, new or {}, path) or (None if new is None else {})
+        section = _carry_keys(written or {}, old or {}, new or {}, path)
+        return None if not section and new is None else section
     if new is None:
         return [] if written is None and isinstance(old, list) else None  # Override an implied list.
     if isinstance(written, dict) and isinstance(old, dict) and isinstance(new, dict):
@@ -48,12 +49,13 @@ def _carry_items(written: list[Any], old: list[Any], new: list[Any], path: Path)
     implied = old[len(written) :]  # A short form appends its items, such as the route of `through_host`.
     new = [item for item in new if item not in implied]
     old = old[: len(written)]
-    return [
-        _shorten(item, (*path, position))
-        if origin is None
-        else carry_over(written[origin], old[origin], item, (*path, position))
-        for position, (origin, item) in enumerate(zip(find_origins(old, new), new, strict=True))
-    ]
+    items = []
+    for position, (origin, item) in enumerate(zip(find_origins(old, new), new, strict=True)):
+        if origin is None:
+            items.append(_shorten(item, (*path, position)))
+        else:
+            items.append(carry_over(written[origin], old[origin], item, (*path, position)))
+    return items
 
 
 def _shorten(value: Any, path: Path) -> Any:

@@ -134,10 +134,12 @@ class Layout:
                 entry = Entry(key, node, first.start, first.end, first.start, node.end)
             else:
                 dash = None if event.flow_style else _DASH.match(self.text, position)
-                label = (dash.end() - 1, dash.end()) if dash else (first.start, first.start)
-                entry = Entry(None, first, *label, label[0], first.end)
+                label_start = dash.end() - 1 if dash else first.start
+                label_end = dash.end() if dash else first.start
+                entry = Entry(None, first, label_start, label_end, head=label_start, end=first.end)
             if not event.flow_style:
-                entry.head, entry.end = self._find_head(entry.start), self._line_end(entry.end)
+                entry.head = self._find_head(entry.start)
+                entry.end = self._line_end(entry.end)
             entries.append(entry)
             position = entry.end
         value = _mapping(entries) if is_mapping else [entry.node.value for entry in entries]
@@ -153,11 +155,12 @@ class Layout:
             return position
         head = position - self.column(position)
         index = bisect_left(self._comments, head)
-        while index and self._line_end(above := self._comments[index - 1]) == head - 1:
-            if not self.starts_line(above):
+        while index:
+            above = self._comments[index - 1]
+            if self._line_end(above) != head - 1 or not self.starts_line(above):
                 break
             head = above - self.column(above)
-            index = index - 1
+            index -= 1
         return head
 
 

@@ -59,12 +59,15 @@ class BlockStyle:
         if not value or not isinstance(value, dict | list) or not (is_like_block or has_records(value)):
             return [f"{label} {flow_text(value)}"]
         models = like.entries if like is not None else []
+        nested: list[str] = []
         if isinstance(value, dict):
             by_key = {entry.key: entry.node for entry in models}
-            nested = [line for name in value for line in self.lines(name, value[name], by_key.get(name))]
+            for name, item in value.items():
+                nested += self.lines(name, item, by_key.get(name))
         else:
             model = models[0].node if models and models[0].key is None else None
-            nested = [line for item in value for line in self.lines(None, item, model)]
+            for item in value:
+                nested += self.lines(None, item, model)
         if key is None:
             return [f"- {nested[0]}", *(f"  {line}" for line in nested[1:])]
         indent = self._key_indent if isinstance(value, dict) else self._dash_indent

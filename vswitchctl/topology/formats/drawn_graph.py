@@ -38,8 +38,13 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
         "node_default": list(graph.vertices.values()),
         "edge_default": [edge.attributes for edge in graph.edges],
     }
-    declared = {key: value for key in receivers if isinstance(value := graph.attributes.get(key), MarkedDict)}
-    error = defaults_error(*((defaults, len(receivers[key])) for key, defaults in declared.items()))
+    declared = {}
+    for key in receivers:
+        defaults = graph.attributes.get(key)
+        if isinstance(defaults, MarkedDict):
+            declared[key] = defaults
+    uses = [(defaults, len(receivers[key])) for key, defaults in declared.items()]
+    error = defaults_error(*uses)
     if error is not None:
         source.error(next(iter(declared.values())).place.line, (), *error)
         return False

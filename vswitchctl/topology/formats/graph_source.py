@@ -187,12 +187,17 @@ def _declare_tenants_and_networks(data: MarkedDict, nodes: MarkedDict) -> None:
     tenants = MarkedDict(data.place)
     networks = MarkedDict(data.place)
     for node in nodes.values():
-        if not isinstance(node, MarkedDict) or not isinstance(tenant := node.get("tenant", ""), str):
+        if not isinstance(node, MarkedDict):
+            continue
+        tenant = node.get("tenant", "")
+        if not isinstance(tenant, str):
             continue
         if tenant:
             tenants.put(tenant, MarkedDict(node.place), node.places["tenant"])
         interfaces = node.get("interfaces")
-        for interface in interfaces.values() if isinstance(interfaces, MarkedDict) else ():
+        if not isinstance(interfaces, MarkedDict):
+            continue
+        for interface in interfaces.values():
             network = interface.get("network") if isinstance(interface, MarkedDict) else None
             if isinstance(network, str) and network not in networks:
                 implied_network = MarkedDict(interface.place)
@@ -238,9 +243,8 @@ def _convert_edges(
         order = edge.attributes.get(ORDER)
         ordered.append((_parse_integer(order, len(graph.edges) + number), link))
     links = MarkedList(graph.attributes.place)
-    for link in remove_duplicate_links(
-        [link for _, link in sorted(ordered, key=lambda item: item[0])], source
-    ):
+    ordered.sort(key=lambda item: item[0])
+    for link in remove_duplicate_links([link for _, link in ordered], source):
         links.put(link, link.place)
     return links
 

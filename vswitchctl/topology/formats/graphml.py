@@ -150,11 +150,10 @@ class _Reader(XmlReader):
         has_kind = "kind" in attributes
         self.closed.setdefault(part.element, []).append(attributes)
         if part.element == "edge":
-            ends, ports = (
-                (part.xml.get(f"source{suffix}", ""), part.xml.get(f"target{suffix}", ""))
-                for suffix in ("", "port")
-            )
-            self.graph.edges.append(Edge(*ends, attributes, ports))
+            source = part.xml.get("source", "")
+            target = part.xml.get("target", "")
+            ports = (part.xml.get("sourceport", ""), part.xml.get("targetport", ""))
+            self.graph.edges.append(Edge(source, target, attributes, ports))
         elif part.element == "hyperedge":
             self.graph.hyperedges.append(Hyperedge(tuple(part.ends), attributes))
         elif part.element == "node" and part.box and not has_kind:

@@ -49,22 +49,17 @@ def detect_lab_program(data: Any) -> Program | None:
     is_topology = (
         not _TOPOLOGY_KEYS.isdisjoint(data) or _any_has_key(settings, "kind") or _any_has_key(links, "ends")
     )
-    if (
-        is_topology
-        or _any_has_key(links, "source")
-        or not any(key in data for key in ("nodes", "links", "groups"))
-    ):
+    has_lab_section = any(key in data for key in ("nodes", "links", "groups"))
+    if is_topology or _any_has_key(links, "source") or not has_lab_section:
         return None
     keys = {key.partition(".")[0] for key in data}
     names = {str(name) for name in (nodes if isinstance(nodes, MarkedDict) else map(_name, settings))}
     has_netlab_links = isinstance(links, MarkedDict) or any(
         _is_netlab_link(link, names) for link in _section_values(links)
     )
-    return (
-        "netlab"
-        if keys & _NETLAB_KEYS or has_netlab_links or any(isinstance(node, str) for node in settings)
-        else None
-    )
+    has_bare_node_names = any(isinstance(node, str) for node in settings)
+    is_netlab = keys & _NETLAB_KEYS or has_netlab_links or has_bare_node_names
+    return "netlab" if is_netlab else None
 
 
 def _section_values(section: Any) -> list[Any]:
@@ -103,7 +98,7 @@ def is_lab_file(source: Source) -> bool:
     message = f"the file was written for the program {program}, and is not a vswitchctl topology"
     source.findings.clear()
     remedy = "rewrite the file as a vswitchctl topology"
-    source.error(
-        0, (), message, add_import_hint(remedy, source.place) if program in IMPORTABLE_PROGRAMS else remedy
-    )
+    if program in IMPORTABLE_PROGRAMS:
+        remedy = add_import_hint(remedy, source.place)
+    source.error(0, (), message, remedy)
     return True

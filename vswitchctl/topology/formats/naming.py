@@ -61,12 +61,9 @@ class DeviceNames:
 
     def take(self, text: str, longest: int) -> bool:
         """Reserve `text` as a name. Return False if the name is invalid or already in use."""
-        if (
-            not text
-            or text in self._taken
-            or text != as_name(text, longest)
-            or device_problem(text[:IFNAME_MAX])
-        ):
+        if not text or text in self._taken:
+            return False
+        if text != as_name(text, longest) or device_problem(text[:IFNAME_MAX]):
             return False
         self._taken.add(text)
         return True

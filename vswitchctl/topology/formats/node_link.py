@@ -52,8 +52,9 @@ def node_link_data(source: Source) -> None:
         _add_vertex(graph, vertex, source, ("nodes", number), data["nodes"].places[number])
     for key in _EDGE_KEYS:
         edges = data.get(key)
-        for number, edge in enumerate(edges if isinstance(edges, MarkedList) else MarkedList(data.place)):
-            _add_edge(graph, edge, source, (key, number), data[key].places[number])
+        if isinstance(edges, MarkedList):
+            for number, edge in enumerate(edges):
+                _add_edge(graph, edge, source, (key, number), edges.places[number])
     source.data = topology_data(graph, source)
 
 

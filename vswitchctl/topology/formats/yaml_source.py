@@ -80,7 +80,8 @@ def describe_ambiguity(text: str) -> tuple[str, str] | None:
             message,
             f'write {written.lstrip("+-0o") or 0} if you mean a number, or "{written}" if you mean a string',
         )
-    if pattern is _ODD_NUMBER and (number := _to_plain_digits(text)):
+    number = _to_plain_digits(text) if pattern is _ODD_NUMBER else ""
+    if number:
         return message, f'write {number} if you mean a number, or "{written}" if you mean a string'
     return message, f'put the value in quotes: "{written}"'
 
@@ -199,14 +200,14 @@ class _Composer:
             return (*frame.path, len(frame.container))
         return (*frame.path, frame.key) if isinstance(frame.key, str) else frame.path
 
-    def _counted(self, size: int) -> None:
+    def _count_values(self, size: int) -> None:
         self.count += size
         if self.count > MAX_NODES:
             message, remedy = describe_too_many_values()
             self._stop(message, f"use fewer YAML aliases ('*name'), or {remedy}" if self.anchors else remedy)
 
     def _start(self, event: yaml.MappingStartEvent | yaml.SequenceStartEvent) -> None:
-        self._counted(1)
+        self._count_values(1)
         if len(self.stack) >= MAX_DEPTH:
             self._stop(
                 f"the document is nested more than {MAX_DEPTH} levels deep",
@@ -250,7 +251,7 @@ class _Composer:
                 f"with its YAML aliases expanded, the document is nested more than {MAX_DEPTH} levels deep",
                 "reduce the nesting, because a topology needs at most 7 levels",
             )
-        self._counted(anchored.size)
+        self._count_values(anchored.size)
         self.repeated_values += anchored.size
         if self.repeated_values > self.max_repeated_values and self.first_excess is None:
             self.first_excess = self.place.line, self._path()
@@ -267,7 +268,7 @@ class _Composer:
         self._value(anchored.value, anchored.size, anchored.height, self.place)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
-        self._counted(1)
+        self._count_values(1)
         frame = self.stack[-1] if self.stack else None
         is_key = frame is not None and frame.key is _NO_KEY and isinstance(frame.container, MarkedDict)
         value = self._key_text(event) if is_key else self._resolve(event)
@@ -399,9 +400,12 @@ def plain_value(text: str) -> Any:
         return text
     if _HEX.fullmatch(text):
         return int(text, 16)
-    return (
-        float(text.lower().replace(".inf", "inf").replace(".nan", "nan")) if _FLOAT.fullmatch(text) else text
-    )
+    return _parse_float(text) if _FLOAT.fullmatch(text) else text
+
+
+def _parse_float(text: str) -> float:
+    """Convert a YAML float. Python spells '.inf' and '.nan' without the dot."""
+    return float(text.lower().replace(".inf", "inf").replace(".nan", "nan"))
 
 
 def read_yaml(text: str, file: str) -> Source:

@@ -49,7 +49,8 @@ def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLin
             overlay, member = (a, b) if a in overlays else (b, a)
             members[overlay][member] = cost
         else:
-            links.append((a, b, cost + FAILED_LINK_PENALTY * ((a, b) in failed)))
+            penalty = FAILED_LINK_PENALTY if (a, b) in failed else 0
+            links.append((a, b, cost + penalty))
     for overlay, costs in members.items():
         links.extend(_build_overlay_links(overlay, costs, failed))
     return tuple(sorted(links))
@@ -58,13 +59,14 @@ def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLin
 def _build_overlay_links(overlay: str, costs: dict[str, int], failed: FailedLinks) -> Iterator[Trunk]:
     removed = _choose_members_to_remove([pair for pair in failed if costs.keys() >= set(pair)])
     for member, cost in costs.items():
-        relays = [
-            relay
-            for relay in sorted(costs.keys() - removed)
-            if member in removed and (min(member, relay), max(member, relay)) not in failed
-        ]
+        relays = []
+        penalty = 0
+        if member in removed:
+            remaining = sorted(costs.keys() - removed)
+            relays = [relay for relay in remaining if (min(member, relay), max(member, relay)) not in failed]
+            penalty = FAILED_LINK_PENALTY
         if not relays:
-            yield *sorted((overlay, member)), cost + FAILED_LINK_PENALTY * (member in removed)  # type: ignore[misc]
+            yield min(overlay, member), max(overlay, member), cost + penalty
         for relay in relays[:MAX_RELAYS]:
             yield min(member, relay), max(member, relay), cost + costs[relay]
 

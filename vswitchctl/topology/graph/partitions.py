@@ -108,18 +108,13 @@ class Partitions:
         edges = (
             (name, neighbor) for name in linux for neighbor in self._neighbors[name] if neighbor in linux
         )
-        return any(
-            len(
-                {
-                    (name, neighbor)
-                    for name in group
-                    for neighbor in self._neighbors[name]
-                    if neighbor in self.backbone
-                }
-            )
-            > 1
-            for group in components(edges, linux)
-        )
+        for group in components(edges, linux):
+            backbone_links = set[tuple[str, str]]()
+            for name in group:
+                backbone_links.update((name, peer) for peer in self._neighbors[name] if peer in self.backbone)
+            if len(backbone_links) > 1:
+                return True
+        return False
 
 
 def _number_partitions(parts: Iterable[Iterable[str | int]]) -> Mapping[str | int, int]:

@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.model.derived import GRAPH, SHARED_VERSIONS, derived
 from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
     LinuxBridge,
@@ -173,7 +174,7 @@ class LinkIndex:
         """Return the uplinks that connect a network to physical LANs."""
         lans = self.lans.get(network, {})
         attached = self.attached.get(network, {})
-        return tuple(zip(lans, map(attached.__getitem__, lans), lans.values(), strict=True))
+        return tuple((uplink, attached[uplink], lan) for uplink, lan in lans.items())
 
     def is_down(self, switch: str, uplink: str) -> bool:
         return pair(switch, uplink) in self.failed
@@ -184,7 +185,12 @@ LanUplinks = tuple[tuple[str, str, str], ...]
 
 
 def _choose_uplinks(uplinks: LanUplinks, failed: FailedLinks) -> dict[Hop, str]:
-    order = sorted(uplinks, key=lambda entry: (pair(*entry[:2]) in failed, entry[0]), reverse=True)
+    def rank(entry: tuple[str, str, str]) -> tuple[bool, str]:
+        uplink, switch, _ = entry
+        return pair(uplink, switch) in failed, uplink
+
+    # The best uplink comes last, and so replaces the others in the result.
+    order = sorted(uplinks, key=rank, reverse=True)
     return {(switch, lan): uplink for uplink, switch, lan in order}
 
 
@@ -217,10 +223,12 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
         a, b = link.ends
         # For speed, handle the most common case first: a link between an interface and a bridge.
         end, peer = (b, a) if a in bridges else (a, b)
-        if peer in bridges and end in interfaces and (network := interfaces[end].network) in attached:
-            attached[network][end] = peer
-            entries[network].add(peer)
-            continue
+        if peer in bridges and end in interfaces:
+            network = interfaces[end].network
+            if network in attached:
+                attached[network][end] = peer
+                entries[network].add(peer)
+                continue
         if a in switch_nodes and b in switch_nodes:
             trunks.append((*pair(a, b), link.cost))
         for end, peer in ((a, b), (b, a)):
@@ -231,7 +239,8 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
                     attached.setdefault(network, {})[end] = peer
                 if isinstance(switch, Bridge):
                     neighbor = switch_nodes.get(end)
-                    for network in (neighbor.network,) if isinstance(neighbor, LinuxBridge) else networks:
+                    entering = (neighbor.network,) if isinstance(neighbor, LinuxBridge) else networks
+                    for network in entering:
                         entries[network].add(peer)
     router_entries = {
         name: frozenset(chain.from_iterable(entries.get(network, ()) for network in networks_of(router)))
@@ -262,7 +271,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
 
 def _networks(topology: Topology, end: str) -> Collection[str]:
     """Return the networks that an endpoint or an uplink is connected to."""
-    name, _, interface_name = end.partition(":")
+    name, interface_name = split_end(end)
     node = topology.nodes.get(name)
     # `isinstance` is faster with a tuple of classes than with a union type.
     if isinstance(node, (Namespace, Vm)):
@@ -327,7 +336,8 @@ def _build_graph(shape: NetworkShape) -> nx.Graph:
             graph.add_edge(a, b, cost=cost)
     for (switch, lan), uplink in _choose_uplinks(shape.uplinks, shape.failed).items():
         graph.add_node(lan, linux=False)
-        graph.add_edge(switch, lan, cost=1 + FAILED_LINK_PENALTY * (pair(switch, uplink) in shape.failed))
+        penalty = FAILED_LINK_PENALTY if pair(switch, uplink) in shape.failed else 0
+        graph.add_edge(switch, lan, cost=1 + penalty)
     return graph
 
 
@@ -340,9 +350,8 @@ def forwarding(
     network's traffic.
     """
     links = links or wires(topology)
-    return compute_paths(network_shape(links, network, further)).with_attached(
-        links.attached.get(network, {})
-    )
+    paths = compute_paths(network_shape(links, network, further))
+    return paths.with_attached(links.attached.get(network, {}))
 
 
 def compute_paths(shape: NetworkShape) -> Forwarding:
@@ -356,11 +365,13 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
     forest = spanning_forest(graph)
     used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
     blocked = {uplink for uplink, _, _ in shape.uplinks} - used_uplinks
-    tree = prune(forest, {*shape.receiving, *lans, *(find_linux_bridge_neighbors(forest) if entries else ())})
+    receivers = {*shape.receiving, *lans}
+    if entries:
+        receivers |= find_linux_bridge_neighbors(forest)
+    tree = prune(forest, receivers)
     paths = tree if has_transit_linux_bridges(tree, graph) else unicast_graph(graph, tree, forest)
-    hops = next_hops(
-        paths, {*tree, *entries}, sorted({*shape.destinations, *lans, *find_linux_bridges(graph, tree)})
-    )
+    destinations = sorted({*shape.destinations, *lans, *find_linux_bridges(graph, tree)})
+    hops = next_hops(paths, {*tree, *entries}, destinations)
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
     carried = flooded | {
         pair(switch, next_hop)

@@ -48,8 +48,12 @@ def spanning_forest(graph: nx.Graph) -> nx.Graph:
     weighted = graph_type()()
     weighted.add_nodes_from(graph.nodes(data=True))
     for a, b, cost in graph.edges(data="cost"):
-        linux = graph.nodes[a]["linux"] or graph.nodes[b]["linux"]
-        weighted.add_edge(a, b, cost=cost, weight=cost + penalty * linux - (is_lan(a) or is_lan(b)))
+        weight = cost
+        if graph.nodes[a]["linux"] or graph.nodes[b]["linux"]:
+            weight += penalty
+        if is_lan(a) or is_lan(b):
+            weight -= 1
+        weighted.add_edge(a, b, cost=cost, weight=weight)
     import networkx as nx
 
     return nx.minimum_spanning_tree(weighted, algorithm="kruskal")
@@ -90,11 +94,10 @@ def unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph
     part = split_forest_at_lans(forest)
     paths = graph_type()()
     paths.add_nodes_from(graph)
-    paths.add_edges_from(
-        (a, b, {"cost": cost})
-        for a, b, cost in graph.edges(data="cost")
-        if tree.has_edge(a, b) or (a in part and part[a] == part.get(b) and not (a in linux or b in linux))
-    )
+    for a, b, cost in graph.edges(data="cost"):
+        is_shortcut = a in part and part[a] == part.get(b) and a not in linux and b not in linux
+        if is_shortcut or tree.has_edge(a, b):
+            paths.add_edge(a, b, cost=cost)
     return paths
 
 

@@ -84,7 +84,8 @@ def read_again(
     if last is not None and last.name == name:
         if last.text == text:
             return last.document
-        if not last.document.findings and (edited := _reload_edited_entries(text, last)) is not None:
+        edited = None if last.document.findings else _reload_edited_entries(text, last)
+        if edited is not None:
             return edited
     is_complete = True
 
@@ -119,17 +120,12 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
     old_entries = _parse_entries(old_text[head:end], section, last.name)
     new_entries = _parse_entries(text[head:new_end], section, last.name)
     loaded_entries: dict[str, Any] = getattr(topology, section)
-    if (
-        old_entries is None
-        or new_entries is None
-        or any(loaded_entries.get(name) != entry for name, entry in old_entries.values.items())
-    ):
+    if old_entries is None or new_entries is None or not _has_entries(loaded_entries, old_entries):
         return None
     entries = _replace_entries(loaded_entries, old_entries.values, new_entries.values)
     changed = topology.model_copy(update={section: entries})
-    if len(entries) != len(loaded_entries) - len(old_entries.values) + len(
-        new_entries.values
-    ) or validate_submitted(changed):
+    expected_count = len(loaded_entries) - len(old_entries.values) + len(new_entries.values)
+    if len(entries) != expected_count or validate_submitted(changed):
         return None
     line_offset = old_text.count("\n", 0, head) - 1
     last_edited_line = line_offset + 1 + old_text.count("\n", head, end)
@@ -139,6 +135,11 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
         name: str(Place(place.file, place.line + line_offset)) for name, place in new_entries.places.items()
     }
     return Document(changed, sources)
+
+
+def _has_entries(loaded: Mapping[str, Any], parsed: _Entries) -> bool:
+    """Check whether a fragment means the same alone as it did in the whole file."""
+    return all(loaded.get(name) == entry for name, entry in parsed.values.items())
 
 
 def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
@@ -224,9 +225,10 @@ def _common_prefix_and_suffix(some: str, other: str) -> tuple[int, int]:
     """Return the lengths of the common prefix and the common suffix of two strings, without overlap."""
     max_length = min(len(some), len(other))
     prefix_length = _find_largest(max_length, lambda size: other.startswith(some[:size]))
-    return prefix_length, _find_largest(
+    suffix_length = _find_largest(
         max_length - prefix_length, lambda size: other.endswith(some[len(some) - size :])
     )
+    return prefix_length, suffix_length
 
 
 def _find_largest(most: int, holds: Callable[[int], bool]) -> int:
@@ -237,5 +239,8 @@ def _find_largest(most: int, holds: Callable[[int], bool]) -> int:
     low = 0
     while low < most:
         middle = (low + most + 1) // 2
-        low, most = (middle, most) if holds(middle) else (low, middle - 1)
+        if holds(middle):
+            low = middle
+        else:
+            most = middle - 1
     return low

@@ -44,7 +44,10 @@ def explain_validation_error(details: ErrorDetails) -> ErrorExplanation:
     The third value lists any nested keys that locate the error more precisely.
     """
     explain = _EXPLAINERS.get(details["type"])
-    return explain(details) if explain else (details["msg"][:1].lower() + details["msg"][1:], "", ())
+    if explain:
+        return explain(details)
+    message = details["msg"]
+    return message[:1].lower() + message[1:], "", ()
 
 
 def _explain_unknown_key(details: ErrorDetails) -> ErrorExplanation:
@@ -182,9 +185,8 @@ def _explain_not_list(details: ErrorDetails) -> ErrorExplanation:
 
 
 def _explain_invalid_choice(details: ErrorDetails) -> ErrorExplanation:
-    allowed = tuple(
-        str(details.get("ctx", {}).get("expected", "")).replace(" or ", ", ").replace("'", "").split(", ")
-    )
+    expected = str(details.get("ctx", {}).get("expected", ""))  # For example: 'a', 'b' or 'c'
+    allowed = tuple(expected.replace(" or ", ", ").replace("'", "").split(", "))
     value = details["input"]
     if details["loc"][-1] == "trunk":
         message = (

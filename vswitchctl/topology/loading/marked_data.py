@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from vswitchctl.model.entity_id import Section, entity_id, interface_id
+from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.document import Finding
 
@@ -262,8 +263,10 @@ def describe_too_many_values() -> tuple[str, str]:
 
 def place_of_source(source: str) -> Place:
     """Parse a location such as 'web.yaml:7' into Place('web.yaml', 7)."""
-    file, colon, line = source.rpartition(":")
-    return Place(file, int(line)) if colon and line.isdecimal() else Place(source or "topology")
+    file, line = split_source(source)
+    if ":" in source and line.isdecimal():
+        return Place(file, int(line))
+    return Place(source or "topology")
 
 
 def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Place:

@@ -88,11 +88,8 @@ def check_shape(data: Any, place: Place) -> Shape:
         except ValidationError as error:
             details = error.errors(include_url=False)
             if remaining_data is data:
-                findings += [
-                    finding
-                    for detail in details[:MAX_FINDINGS]
-                    for finding in _convert_error(detail, data, place)
-                ]
+                for detail in details[:MAX_FINDINGS]:
+                    findings += _convert_error(detail, data, place)
             if len(details) > MAX_FINDINGS:
                 return Shape(None, [*findings, Finding("error", place.file, 0, "", *TOO_MANY_ERRORS)])
             remaining_data, links = _remove_malformed_parts(remaining_data, details, broken, links)
@@ -163,13 +160,12 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
         Topology.model_validate(data)
     except ValidationError as error:
         details = error.errors(include_url=False)
-        explanations = (
-            (_document_path(detail, data), explain_validation_error(detail)) for detail in details
-        )
-        return {
-            (*path, *inner): _hint_without_boolean(message, remedy)
-            for path, (message, remedy, inner) in explanations
-        }
+        hints: dict[Path, str] = {}
+        for detail in details:
+            path = _document_path(detail, data)
+            message, remedy, inner = explain_validation_error(detail)
+            hints[(*path, *inner)] = _hint_without_boolean(message, remedy)
+        return hints
     finally:
         for container, key, value in containers:
             container[key] = value
@@ -220,18 +216,15 @@ def _document_path(details: ErrorDetails, data: Any) -> Path:
     - the list index, if the user wrote a single value instead of a list
     """
     path: list[str | int] = []
-    missing = details["type"] in ("missing", "extra_forbidden")
     for number, step in enumerate(details["loc"]):
         if step == "[key]" or (number == 2 and details["loc"][0] == "nodes" and isinstance(step, str)):
             continue
         is_container = isinstance(data, MarkedList) if isinstance(step, int) else isinstance(data, MarkedDict)
         if not is_container:
             break
-        step_exists = (isinstance(data, MarkedDict) and step in data) or (
-            isinstance(step, int) and step < len(data)
-        )
+        step_exists = step < len(data) if isinstance(step, int) else step in data
         if not step_exists:
-            return (*path, step) if missing and details["type"] == "extra_forbidden" else tuple(path)
+            return (*path, step) if details["type"] == "extra_forbidden" else tuple(path)
         path.append(step)
         data = data[step]
     return tuple(path)
@@ -273,13 +266,11 @@ def _validate_rest_of_node(
     try:
         NODE_KINDS[kind].model_validate({**_remove_paths(details["input"], {(misspelt,)}), "kind": kind})
     except ValidationError as error:
-        node_errors = error.errors(include_url=False)
-        located = ({**detail, "loc": (*details["loc"], kind, *detail["loc"])} for detail in node_errors)
-        return [
-            finding
-            for detail in located
-            for finding in _convert_error(cast(ErrorDetails, detail), data, place)
-        ]
+        findings = []
+        for detail in error.errors(include_url=False):
+            located = {**detail, "loc": (*details["loc"], kind, *detail["loc"])}
+            findings += _convert_error(cast(ErrorDetails, located), data, place)
+        return findings
     return []
 
 
@@ -296,7 +287,8 @@ def _remove_malformed_parts(
         path = _document_path(error, data)
         if error["type"] == "extra_forbidden":
             misspelt = nearest(str(path[0]), NAMED_SECTIONS) if len(path) == 1 else None
-            broken |= {f"{misspelt}/*"} if misspelt else set()
+            if misspelt:
+                broken.add(f"{misspelt}/*")
             removed_paths.add(path)
         elif len(path) > 1 and path[0] in NAMED_SECTIONS:
             broken.add(f"{path[0]}/{path[1]}")
@@ -312,9 +304,8 @@ def _remove_malformed_parts(
     remaining_data: MarkedDict = _remove_paths(data, removed_paths)
     if "name" not in remaining_data:
         remaining_data.put("name", _PLACEHOLDER, data.place)
-    return remaining_data, [
-        number for index, number in enumerate(links) if ("links", index) not in removed_paths
-    ]
+    remaining_links = [number for index, number in enumerate(links) if ("links", index) not in removed_paths]
+    return remaining_data, remaining_links
 
 
 def _remove_paths(data: Any, gone: set[Path]) -> Any:

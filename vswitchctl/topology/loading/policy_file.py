@@ -64,7 +64,8 @@ def read_source(path: FilePath) -> Source:
     if content is None:
         return source
     text, format = content
-    return (read_json if format == "json" else read_yaml)(text, source.place.file)
+    read = read_json if format == "json" else read_yaml
+    return read(text, source.place.file)
 
 
 def _extract_entry(data: Any, section: str, name: str) -> Any:

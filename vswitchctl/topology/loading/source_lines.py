@@ -88,12 +88,12 @@ def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapp
 
     An uplink is added wherever the file links a bridge directly to a physical LAN.
     """
-    return {
-        end: number
-        for number, link in enumerate(topology.links)
-        for end in link.ends
-        if isinstance(topology.nodes.get(end), Uplink) and end not in written
-    }
+    uplinks = {}
+    for number, link in enumerate(topology.links):
+        for end in link.ends:
+            if isinstance(topology.nodes.get(end), Uplink) and end not in written:
+                uplinks[end] = number
+    return uplinks
 
 
 def _vlan_interface(link: Link) -> Path:

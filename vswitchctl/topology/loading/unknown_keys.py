@@ -52,17 +52,11 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
         for key, example in (("lease_time", "10m"), ("default_route", "false"))
     },
     (Dhcp, "router"): "did you mean 'gateway'?",
-    (
-        Network,
-        "dns",
-    ): (
+    (Network, "dns"): (
         "to enable DNS, write 'dhcp: true' or 'dhcp: {resolvers: 192.0.2.53}', because the DHCP service is "
         "also the DNS server"
     ),
-    (
-        Network,
-        "nat",
-    ): (
+    (Network, "nat"): (
         "configure NAT on a router: under 'routers', add a router with the keys 'networks', 'outside' and "
         "'nat'"
     ),
@@ -97,13 +91,11 @@ def unknown_key_remedy(loc: Path, key: str) -> str:
         return hint
     valid_keys = keys_at(loc) or ()
     suggestion = nearest(key, valid_keys)
-    return (
-        f"did you mean '{suggestion}'?"
-        if suggestion
-        else f"the valid keys are {', '.join(valid_keys)}"
-        if valid_keys
-        else ""
-    )
+    if suggestion:
+        return f"did you mean '{suggestion}'?"
+    if valid_keys:
+        return f"the valid keys are {', '.join(valid_keys)}"
+    return ""
 
 
 def _model_at(loc: Path) -> type[BaseModel] | None:

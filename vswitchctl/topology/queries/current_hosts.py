@@ -101,7 +101,7 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
         if may_move(topology.nodes.get(move.node)):
             moves_by_node[move.node].append(move)
     places = placement(topology)
-    stand_in = ReplacementBridges(topology)
+    replacement_for = ReplacementBridges(topology)
     links = list(topology.links)
     declared = dict[str, str]()
     former = set[tuple[str, str]]()
@@ -109,6 +109,7 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
     moved_links = dict[int, Link]()
     for number, link in enumerate(links):
         first, second = link.ends
+        # Few links belong to a moved node. Skip the others without `split_end`, which is slower.
         if first.partition(":")[0] not in moves_by_node and second.partition(":")[0] not in moves_by_node:
             continue
         for end, switch in link.ways:
@@ -116,13 +117,14 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
             if node not in moves_by_node:
                 continue
             host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
-            source_host = max((move.number, move.host) for move in moves_by_node[node])[1]
-            former_bridge = None if source_host in (host, CLUSTER) else stand_in(switch, source_host)
+            _, source_host = max((move.number, move.host) for move in moves_by_node[node])
+            former_bridge = None if source_host in (host, CLUSTER) else replacement_for(switch, source_host)
             if former_bridge is not None:
                 former.add((end, former_bridge))
-            bridge = None if host == places.get(node) else stand_in(switch, host)
+            bridge = None if host == places.get(node) else replacement_for(switch, host)
             if bridge is not None:
-                moved_links[number] = moved = link.model_copy(update={"ends": (end, bridge)})
+                moved = link.model_copy(update={"ends": (end, bridge)})
+                moved_links[number] = moved
                 declared[Section.LINKS.id(link_name(moved))] = Section.LINKS.id(link_name(link))
                 endpoint = topology.nodes[node]
                 if may_move(endpoint) and endpoint.host is not None:
@@ -168,8 +170,8 @@ def find_declared_switches(_: Topology, appended: Appended[Mapping[str, str]]) -
     switches = dict(appended.earlier or {})
     for link in appended.entries:
         first, second = link.ends
-        switches.setdefault(first.partition(":")[0], second)
-        switches.setdefault(second.partition(":")[0], first)
+        switches.setdefault(split_end(first).node, second)
+        switches.setdefault(split_end(second).node, first)
     return switches
 
 
@@ -203,9 +205,8 @@ class ReplacementBridges:
         has no bridge, or if the choice is ambiguous.
         """
         host_bridges = self._bridges[host]
-        candidates = [
-            name for name in host_bridges if not self._meshes[name].isdisjoint(self._meshes[bridge])
-        ] or host_bridges
+        nearby = [name for name in host_bridges if not self._meshes[name].isdisjoint(self._meshes[bridge])]
+        candidates = nearby or host_bridges
         return candidates[0] if len(candidates) == 1 else None
 
 
@@ -215,15 +216,14 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
     A host qualifies if it has a suitable bridge for each link of the node. If an interface reaches an
     external Linux bridge now, such as br0, it must also reach one from the new bridge.
     """
-    stand_in = ReplacementBridges(topology)
+    replacement_for = ReplacementBridges(topology)
     hosts = set(topology.hosts)
     for end, switch, _ in links_of(topology, node):
         exits = _find_switches_with_exit(topology, end)
-        hosts = {
-            host
-            for host in hosts
-            if (bridge := stand_in(switch, host)) and (switch not in exits or bridge in exits)
-        }
+        for host in list(hosts):
+            bridge = replacement_for(switch, host)
+            if not bridge or (switch in exits and bridge not in exits):
+                hosts.remove(host)
     return frozenset(hosts)
 
 
@@ -246,19 +246,20 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
     """
     if host not in topology.hosts:
         return here, frozenset()
-    stand_in = ReplacementBridges(topology)
+    replacement_for = ReplacementBridges(topology)
     links = []
     nodes = {}
     incoming_ends = set[str]()
     for link in topology.links:
         for end, switch in link.ways:
-            node = topology.nodes.get(split_end(end).node)
-            if not isinstance(node, Vm) or split_end(end).node in here.nodes:
+            name = split_end(end).node
+            node = topology.nodes.get(name)
+            if not isinstance(node, Vm) or name in here.nodes:
                 continue
-            bridge = stand_in(switch, host)
+            bridge = replacement_for(switch, host)
             if bridge is not None:
                 links.append(link.model_copy(update={"ends": (end, bridge)}))
-                nodes[split_end(end).node] = node
+                nodes[name] = node
                 incoming_ends.add(end)
     if not incoming_ends:
         return here, frozenset()

@@ -72,7 +72,9 @@ def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
     by_network: dict[str, list[Reservation]] = {
         name: [] for name, network in topology.networks.items() if network.dhcp is not None
     }
-    for end, interface in topology.endpoints().items() if by_network else ():
+    if not by_network:
+        return {}
+    for end, interface in topology.endpoints().items():
         if interface.network in by_network:
             by_network[interface.network].append(
                 build_reservation(end, interface, topology.endpoint_mac(end))
@@ -126,14 +128,18 @@ def interface_dhcp_settings(topology: Topology) -> Iterator[DhcpKey]:
 
 def lease_time_of(network: Network, client: ClientDhcp | None) -> str:
     """Return the lease time of a client. The client's own setting overrides the network's setting."""
-    times = (settings.lease_time for settings in (client, network.dhcp) if settings is not None)
-    return next(filter(None, times), DEFAULT_LEASE_TIME)
+    for settings in (client, network.dhcp):
+        if settings is not None and settings.lease_time:
+            return settings.lease_time
+    return DEFAULT_LEASE_TIME
 
 
 def has_default_route(network: Network, client: ClientDhcp | None) -> bool:
     """Return whether the DHCP settings allow a default route to be sent to a client."""
-    choices = (settings.default_route for settings in (client, network.dhcp) if settings is not None)
-    return next((choice for choice in choices if choice is not None), True)
+    for settings in (client, network.dhcp):
+        if settings is not None and settings.default_route is not None:
+            return settings.default_route
+    return True
 
 
 def host_name(node: str) -> str:
@@ -170,14 +176,18 @@ def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress
     announced in its external network.
     """
     options = topology.networks[name].dhcp or Dhcp()
-    external_gateways = [ip_address(options.gateway)] if options.gateway else []
-    return {
-        service.subnet: service.address
-        if service.routed
-        else next((gateway for gateway in external_gateways if gateway in service.subnet), None)
-        for service in service_addresses(topology, name)
-        if service.subnet.version == 4
-    }
+    external = ip_address(options.gateway) if options.gateway else None
+    routers: dict[AnyNetwork, AnyAddress | None] = {}
+    for service in service_addresses(topology, name):
+        if service.subnet.version != 4:
+            continue
+        if service.routed:
+            routers[service.subnet] = service.address
+        elif external is not None and external in service.subnet:
+            routers[service.subnet] = external
+        else:
+            routers[service.subnet] = None
+    return routers
 
 
 def _service_addresses(
@@ -228,7 +238,10 @@ def _find_highest_free_address(subnet: IPv4Network, taken: Collection[int]) -> A
 def interface_identifier(mac: str) -> int:
     """Return the 64-bit IPv6 interface identifier for a MAC address (EUI-64, RFC 4291 appendix A)."""
     number = int(mac.replace(":", ""), 16)
-    return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
+    vendor_part = number >> 24
+    device_part = number & 0xFFFFFF
+    universal_bit = 1 << 57
+    return ((vendor_part << 40) | (0xFFFE << 24) | device_part) ^ universal_bit
 
 
 def link_local_address(mac: str) -> str:

@@ -11,8 +11,14 @@ from vswitchctl.model.topology import Network, Topology
 from vswitchctl.topology.queries.routing import AnyNetwork
 
 SPECIAL_RANGES: Final = (
-    *("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"),
-    *("::/96", "::ffff:0:0/96", "fe80::/10", "ff00::/8"),
+    "0.0.0.0/8",
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "224.0.0.0/3",
+    "::/96",
+    "::ffff:0:0/96",
+    "fe80::/10",
+    "ff00::/8",
 )
 """The unspecified, loopback, link-local, multicast, reserved and IPv4-mapped addresses (RFC 6890)."""
 
@@ -37,8 +43,8 @@ def closed_subnets(topology: Topology, hosts: Iterable[AnyNetwork] = ()) -> tupl
     subnets = (subnet for network in topology.networks.values() for subnet in network.subnets)
     floating = (address for router in topology.routers.values() for address in router.floating)
     prefixes = [*(ip_network(text, strict=False) for text in (*SPECIAL_RANGES, *subnets, *floating)), *hosts]
-    return tuple(
-        str(prefix)
-        for version in (4, 6)
-        for prefix in collapse_addresses(one for one in prefixes if one.version == version)  # type: ignore[type-var]
-    )
+    closed: list[str] = []
+    for version in (4, 6):
+        of_version = [prefix for prefix in prefixes if prefix.version == version]
+        closed += map(str, collapse_addresses(of_version))  # type: ignore[type-var]
+    return tuple(closed)

@@ -35,8 +35,10 @@ class JoiningBridges:
     def of(self, network: str) -> list[str]:
         """Return the bridges on which VMs can join a network. There are none without the key `libvirt`."""
         spec = self._topology.networks.get(network)
-        hosts = (self._topology.hosts or (HOME,)) if spec is not None and spec.libvirt else ()
-        return [bridge for host in hosts if (bridge := self.choose(network, host)) is not None]
+        if spec is None or not spec.libvirt:
+            return []
+        bridges = [self.choose(network, host) for host in self._topology.hosts or (HOME,)]
+        return [bridge for bridge in bridges if bridge is not None]
 
     @cached_property
     def _bridges_by_host(self) -> Mapping[str, list[str]]:
@@ -50,12 +52,12 @@ class JoiningBridges:
     @cached_property
     def _served(self) -> set[tuple[str, str | None]]:
         """Return a pair (node, network) for each network that a link brings to a node."""
-        return {
-            (peer, network)
-            for link in self._topology.links
-            for end, peer in link.ways
-            for network in self._networks_at(end)
-        }
+        served = set[tuple[str, str | None]]()
+        for link in self._topology.links:
+            for end, peer in link.ways:
+                for network in self._networks_at(end):
+                    served.add((peer, network))
+        return served
 
     def _networks_at(self, end: str) -> tuple[str | None, ...]:
         node = self._topology.nodes.get(end)

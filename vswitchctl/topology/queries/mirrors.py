@@ -53,12 +53,12 @@ def list_mirrored_interfaces(topology: Topology) -> list[MirrorSource]:
 def list_declared_mirrors(topology: Topology) -> list[MirrorSource]:
     """Return the interfaces and port groups that have the key `mirror` in the topology file."""
     interfaces = list_mirrored_interfaces(topology)
-    return [source for source in interfaces if not isinstance(source.settings, JoinedInterface)] + [
-        MirrorSource(f"{name}/{group_name}", name, group, group.mirror)
-        for name, network in topology.networks.items()
-        for group_name, group in network.portgroups.items()
-        if group.mirror
-    ]
+    sources = [source for source in interfaces if not isinstance(source.settings, JoinedInterface)]
+    for name, network in topology.networks.items():
+        for group_name, group in network.portgroups.items():
+            if group.mirror:
+                sources.append(MirrorSource(f"{name}/{group_name}", name, group, group.mirror))
+    return sources
 
 
 def group_cross_tenant_mirrors(topology: Topology) -> dict[tuple[str, str], list[MirrorSource]]:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.nat import Forward, Range, pool_range
 from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, Router, Topology
 from vswitchctl.topology.queries.routing import routes_to_outside
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference, split_reference_port
@@ -29,7 +30,8 @@ class Target(NamedTuple):
     @property
     def inside(self) -> str:
         """Return the IP address as text, followed by ':PORT' if the port is translated."""
-        return f"{IPv4Address(self.address)}{f':{self.port}' if self.port else ''}"
+        address = IPv4Address(self.address)
+        return f"{address}:{self.port}" if self.port else str(address)
 
 
 @derived("routers")
@@ -62,12 +64,10 @@ def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], 
     The network's gateway address is omitted.
     """
     gateways = {int(IPv4Address(text)) for text in topology.networks[network].gateway if ":" not in text}
-    nat_addresses = {
-        address
-        for name in group_routers_by_outside_network(topology).get(network, ())
-        for addresses, _ in outer_ranges(topology.routers[name])
-        for address in range(addresses.first, addresses.last + 1)
-    }
+    nat_addresses = set[int]()
+    for name in group_routers_by_outside_network(topology).get(network, ()):
+        for addresses, _ in outer_ranges(topology.routers[name]):
+            nat_addresses.update(range(addresses.first, addresses.last + 1))
     return tuple((4, address) for address in sorted(nat_addresses - gateways))
 
 
@@ -138,12 +138,12 @@ def floating_target(topology: Topology, router: Router, address: str) -> Target 
 
 def find_floating_ips_without_forwards(topology: Topology, router: Router) -> dict[str, str]:
     """Map each floating IP to its interface. Skip interfaces that also receive forwarded ports."""
-    forwarded = {
-        nat_target.end
-        for forward in router.forwards
-        for text in forward.to
-        if (nat_target := target(topology, router, text))
-    }
+    forwarded = set[str]()
+    for forward in router.forwards:
+        for text in forward.to:
+            nat_target = target(topology, router, text)
+            if nat_target:
+                forwarded.add(nat_target.end)
     targets = {address: floating_target(topology, router, address) for address in router.floating}
     return {
         address: nat_target.end
@@ -158,10 +158,10 @@ def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
     If so, NAT takes place on the bridge of that VM or namespace.
     """
     next_hops = {route.via for route in routes_to_outside(topology, router, 4)}
-    return any(
-        not next_hops.isdisjoint(text.partition("/")[0] for text in node.interfaces[interface].ip)
-        for _, interface, node in index_nodes(topology).members.get(router.outside or "", ())
-    )
+    for _, interface, node in index_nodes(topology).members.get(router.outside or "", ()):
+        if not next_hops.isdisjoint(map(strip_prefix_length, node.interfaces[interface].ip)):
+            return True
+    return False
 
 
 def split_port(topology: Topology, text: str) -> tuple[str, int]:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.derived import GRAPH, Appended, derived, derived_index
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.holders import Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_entity
 from vswitchctl.model.state.owner import Owner
@@ -25,18 +26,19 @@ def holder_of(topology: Topology, entity: EntityId) -> Holder:
     """Return the holder that an entity, such as 'interfaces/web:eth0', stands for in a topology."""
     owner = Owner(topology.name, entity)
     section, name = split_entity(entity)
-    if section == "interfaces" and (interface := topology.interface(name)) is not None:
-        attributes = vars(topology.nodes[name.partition(":")[0]])
+    interface = topology.interface(name) if section == "interfaces" else None
+    if interface is not None:
+        attributes = vars(topology.nodes[split_end(name).node])
         return Holder(owner, attributes["tenant"], interface.network, attributes.get("domain") or "")
     if section == "networks" and name in topology.networks:
         return Holder(owner, topology.networks[name].tenant)
-    if section == "routers" and (router := topology.routers.get(name)) is not None:
-        subnets = (
-            (str(subnet), f"{network.tenant}/{network_name}")
-            for network_name in router.networks
-            if (network := topology.networks.get(network_name)) is not None
-            for subnet in network.subnets
-        )
+    if section == "routers" and name in topology.routers:
+        router = topology.routers[name]
+        subnets: list[tuple[str, str]] = []
+        for network_name in router.networks:
+            network = topology.networks.get(network_name)
+            if network is not None:
+                subnets += [(str(subnet), f"{network.tenant}/{network_name}") for subnet in network.subnets]
         return Holder(owner, router.tenant, subnets=tuple(subnets))
     return Holder(owner)
 
@@ -57,7 +59,9 @@ def filtered_interfaces(
     """Return the interfaces that have ACLs, by their names."""
     found = dict(appended.earlier or {})
     for name, node in appended.entries:
-        for interface_name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():
+        if not isinstance(node, EndpointNode):
+            continue
+        for interface_name, interface in node.interfaces.items():
             if interface.acls:
                 end = f"{name}:{interface_name}"
                 holder = holder_of(topology, Section.INTERFACES.id(end))
@@ -105,7 +109,7 @@ def zone_claims(stored: Stored, host: str) -> ZoneClaims:
                 is_present = node in local_nodes
             else:
                 holder = holder_of(topology, zone_entity(user))
-                node = user.partition(":")[0]
+                node = split_end(user).node
                 is_router = Section.ROUTERS.has(user)
                 can_arrive = is_router or may_move(topology.nodes.get(node))
                 is_present = bool(local_nodes) if is_router else node in local_nodes

@@ -89,11 +89,10 @@ def _index_gateways(
 ) -> tuple[Mapping[AnyNetwork, AnyAddress], SubnetIndex]:
     """Return a mapping from subnets to their gateways, and an index to find those subnets by address."""
     index = index_subnets(subnets)
-    by_position = {
-        position: gateway
-        for gateway in map(ip_address, gateways)
-        for position in index.positions(gateway.version, int(gateway), int(gateway))
-    }
+    by_position = {}
+    for gateway in map(ip_address, gateways):
+        for position in index.positions(gateway.version, int(gateway), int(gateway)):
+            by_position[position] = gateway
     routed = {index.subnets[position]: by_position[position] for position in sorted(by_position)}
     return routed, SubnetIndex(routed)
 
@@ -107,7 +106,9 @@ class RoutedSubnets:
         self._order = {name: number for number, name in enumerate(names)}
         for name in names:
             network = topology.networks.get(name)
-            for subnet in routed_subnets(network) if network is not None else ():
+            if network is None:
+                continue
+            for subnet in routed_subnets(network):
                 self._networks[subnet].append(name)
         self._lengths = sorted({(subnet.version, subnet.prefixlen) for subnet in self._networks})
         self.all = tuple(self._networks)
@@ -224,16 +225,16 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
         ip_network(route.to).version for route in node.routes if ip_network(route.to).prefixlen == 0
     }
     routed = router_of(topology)
-    for name, interface in node.interfaces.items() if node.default_route else ():
+    if not node.default_route:
+        return
+    for name, interface in node.interfaces.items():
         if interface.network not in routed:
             continue
-        for subnet, gateway, addresses in _addresses_by_gateway(
-            topology.networks[interface.network], interface
-        ):
+        network = topology.networks[interface.network]
+        for subnet, gateway, addresses in _addresses_by_gateway(network, interface):
             is_on_link = any(gateway in address.network for address in addresses)
-            if (
-                is_on_link or _has_only_host_prefixes(subnet, addresses)
-            ) and gateway.version not in routed_versions:
+            is_usable = is_on_link or _has_only_host_prefixes(subnet, addresses)
+            if is_usable and gateway.version not in routed_versions:
                 routed_versions.add(gateway.version)
                 yield name, "0.0.0.0/0" if gateway.version == 4 else "::/0", str(gateway)
 
@@ -246,9 +247,9 @@ def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tu
     """
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)
-        for subnet, gateway, addresses in (
-            _addresses_by_gateway(network, interface) if network is not None else ()
-        ):
+        if network is None:
+            continue
+        for subnet, gateway, addresses in _addresses_by_gateway(network, interface):
             if _has_only_host_prefixes(subnet, addresses):
                 yield name, str(gateway)
 

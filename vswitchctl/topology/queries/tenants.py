@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from vswitchctl.model.derived import ALL_SECTIONS, derived
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.topology import (
     EndpointNode,
     Interface,
@@ -66,12 +67,11 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
         return None
     networks = {name: network for name, network in topology.networks.items() if network.tenant == tenant}
     nodes = dict(_nodes(topology, tenant, networks))
-    ends = {
-        f"{name}:{interface}": spec
-        for name, node in nodes.items()
-        if isinstance(node, EndpointNode)
-        for interface, spec in node.interfaces.items()
-    }
+    ends = {}
+    for name, node in nodes.items():
+        if isinstance(node, EndpointNode):
+            for interface, spec in node.interfaces.items():
+                ends[f"{name}:{interface}"] = spec
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
     links = tuple(link for link in topology.links if not (ends.keys() | linux_bridges).isdisjoint(link.ends))
     acls = _acls(topology, ends)
@@ -113,7 +113,9 @@ def _outside_names(topology: Topology, own: Topology) -> Iterator[str]:
             yield outside
             for name in uplinks_of(topology, outside):
                 uplink = topology.nodes[name]
-                yield from (name, *(uplink.interfaces if isinstance(uplink, Uplink) else ()))
+                yield name
+                if isinstance(uplink, Uplink):
+                    yield from uplink.interfaces
 
 
 def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:
@@ -124,12 +126,10 @@ def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterat
             interfaces = {
                 key: interface for key, interface in node.interfaces.items() if interface.network in networks
             }
-            yield (
-                name,
-                node
-                if len(interfaces) == len(node.interfaces)
-                else node.model_copy(update={"interfaces": interfaces}),
-            )
+            if len(interfaces) == len(node.interfaces):
+                yield name, node
+            else:
+                yield name, node.model_copy(update={"interfaces": interfaces})
 
 
 def _named_qos(ends: dict[str, Interface]) -> set[str]:
@@ -149,7 +149,10 @@ def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     foreign_groups = set[str]()
     for name, rules in topology.acls.items():
         referenced = {rule.peer.group for rule in rules if rule.peer.group is not None}
-        (tenant_groups if name in acls else foreign_groups).update(referenced)
+        if name in acls:
+            tenant_groups |= referenced
+        else:
+            foreign_groups |= referenced
     return {
         name
         for name, group in topology.groups.items()
@@ -178,11 +181,11 @@ def _is_target_in(text: str, networks: Collection[str], nodes: Collection[str]) 
     The target begins with a node's name or with 'NETWORK/'.
     """
     if "/" in text:
-        return text.partition("/")[0] in networks
-    return text.partition(":")[0] in nodes
+        return split_portgroup(text).network in networks
+    return split_end(text).node in nodes
 
 
-def _entities(document: Topology, ends: dict[str, Interface]) -> Iterator[str]:
+def _entities(document: Topology, ends: dict[str, Interface]) -> Iterator[EntityId]:
     yield from (Section.TENANTS.id(name) for name in document.tenants)
     yield from (Section.NETWORKS.id(name) for name in document.networks)
     yield from (Section.NODES.id(name) for name in document.nodes)

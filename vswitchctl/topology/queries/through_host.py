@@ -110,12 +110,10 @@ def exits_on(stored: Stored, host: str) -> list[Exit]:
 def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, node: Uplink) -> Exit:
     routes = [*routes_to_outside(topology, router, 4)[:1], *routes_to_outside(topology, router, 6)[:1]]
     subnets = routed_subnets(topology.networks[router.outside or ""])
-    transits = tuple(
-        Transit(subnet, via, gateway)
-        for via in (ip_address(route.via) for route in routes)
-        for subnet, gateway in subnets.items()
-        if via in subnet
-    )
+    transits = []
+    for route in routes:
+        via = ip_address(route.via)
+        transits += [Transit(subnet, via, gateway) for subnet, gateway in subnets.items() if via in subnet]
     on_host = (None, router.nat)
     addresses = {*router.floating, *(forward.address for forward in router.forwards)}.difference(on_host)
     prefixes = routed_ipv6_prefixes(topology, router)
@@ -127,7 +125,7 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
         device=exit_device(topology.name, uplink),
         mac=next((route.mac for route in routes if route.mac), exit_mac(topology.name, uplink)),
         switch_device=node.interfaces[0],
-        transits=transits,
+        transits=tuple(transits),
         public=(
             *sorted(map(IPv4Network, addresses)),
             *(prefix for prefix in prefixes if prefix not in unique_local),

@@ -93,15 +93,12 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
     - each further IP protocol that a rule uses
     """
     rules = list(_rules_in_use(topologies))
-    versions = sorted(
-        {
-            6 if ":" in text else 4
-            for topology in topologies
-            for interface in topology.endpoints().values()
-            for text in interface.ip
-        }
-    )
-    return (*list_ip_classes(rules, versions), FRAME)
+    versions = set[int]()
+    for topology in topologies:
+        for interface in topology.endpoints().values():
+            for text in interface.ip:
+                versions.add(6 if ":" in text else 4)
+    return (*list_ip_classes(rules, sorted(versions)), FRAME)
 
 
 def list_ip_classes(rules: Sequence[Rule], versions: Sequence[int]) -> list[Traffic]:
@@ -110,20 +107,12 @@ def list_ip_classes(rules: Sequence[Rule], versions: Sequence[int]) -> list[Traf
     for protocol_name, number in PROTOCOLS_WITH_PORTS.items():
         protocol_rules = [rule for rule in rules if _number(rule) == number]
         if protocol_rules or number == TCP:
-            classes = list(_port_classes(protocol_name, protocol_rules))
-            traffic += [
-                Traffic(name, version, number, port, spans)
-                for name, port, spans in classes
-                for version in versions
-            ]
-    other_protocols = {_number(rule) for rule in rules if type(_number(rule)) is int} - set(
-        PROTOCOL_NUMBERS.values()
-    )
-    traffic += [
-        Traffic(f"ip {protocol}", version, int(protocol))
-        for protocol in sorted(other_protocols, key=int)
-        for version in versions
-    ]
+            for name, port, ranges in _port_classes(protocol_name, protocol_rules):
+                traffic += [Traffic(name, version, number, port, ranges) for version in versions]
+    numbers = {_number(rule) for rule in rules if type(_number(rule)) is int}
+    other_protocols = numbers - set(PROTOCOL_NUMBERS.values())
+    for protocol in sorted(other_protocols, key=int):
+        traffic += [Traffic(f"ip {protocol}", version, int(protocol)) for version in versions]
     return traffic
 
 
@@ -163,12 +152,10 @@ def _in_version(kind: Traffic, version: int, way: Way) -> Traffic:
 
 def source_ports(topology: Topology) -> range:
     """Return a range of source ports for test packets, chosen so that all match the same ACL rules."""
-    edges = {
-        edge
-        for rule in _rules_in_use([topology])
-        for first, last in spans(rule.ports)
-        for edge in (first, last + 1)
-    }
+    edges = set[int]()
+    for rule in _rules_in_use([topology]):
+        for first, last in spans(rule.ports):
+            edges.update((first, last + 1))
     inner = range(SOURCE_PORT + 1, SOURCE_PORTS.stop)
     return range(SOURCE_PORT, SOURCE_PORT + 1) if edges & set(inner) else SOURCE_PORTS
 
@@ -215,11 +202,8 @@ def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, 
     ):
         parts = classes[matching_lists]
         remainder_label = "other" if len(classes) > 1 else ""
-        yield (
-            f"{word} {_spans_text(parts) if matching_lists else remainder_label}".strip(),
-            _choose_sample_port(parts),
-            tuple(parts),
-        )
+        label = _spans_text(parts) if matching_lists else remainder_label
+        yield f"{word} {label}".strip(), _choose_sample_port(parts), tuple(parts)
 
 
 def _choose_sample_port(parts: Collection[Span]) -> int:

@@ -12,6 +12,7 @@ from functools import cache
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, router_of
 
@@ -87,10 +88,8 @@ def sort_virtual_ips_last(topology: Topology, end: str) -> tuple[str, ...]:
     versions = [":" in text for text in interface.ip]
     if len(versions) == len(set(versions)):
         return interface.ip
-    network = interface.network
-    return tuple(
-        sorted(
-            interface.ip,
-            key=lambda text: bool(possible_holders(topology, network, text.partition("/")[0])),
-        )
-    )
+
+    def is_virtual(text: str) -> bool:
+        return bool(possible_holders(topology, interface.network, strip_prefix_length(text)))
+
+    return tuple(sorted(interface.ip, key=is_virtual))

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.acl import Peer
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.state.joined_nics import JoinedNic, effective
 from vswitchctl.model.topology import Interface, Topology, Vm
 
@@ -109,9 +110,11 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
         for member in by_name.get((network, domain_name), ()):
             domains.setdefault(member.domain, member)
         if domains or not named_ends(document, text):
-            holder, *rivals = domains.values() or (None,)
-            rival_members = tuple(filter(None, rivals))
-            references.append(VmReference(text, network, domain_name, tuple(entities), holder, rival_members))
+            nics = list(domains.values())
+            holder = nics[0] if nics else None
+            references.append(
+                VmReference(text, network, domain_name, tuple(entities), holder, tuple(nics[1:]))
+            )
     return tuple(references)
 
 
@@ -198,6 +201,6 @@ def peer_members(topology: Topology, peer: Peer) -> tuple[str, ...]:
 def tenant_of(topology: Topology, text: str) -> str | None:
     """Return the tenant of the named interface, VM or port group, or None if the tenant is unknown."""
     if "/" in text:
-        network = topology.networks.get(text.partition("/")[0])
+        network = topology.networks.get(split_portgroup(text).network)
         return None if network is None else network.tenant
-    return getattr(topology.nodes.get(text.partition(":")[0]), "tenant", None)
+    return getattr(topology.nodes.get(split_end(text).node), "tenant", None)

@@ -46,7 +46,8 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
         keys = NodeKeys()
         stripped_node = node
         if KEY in node:
-            keys.of_node, stripped_node = _read_key(expansion, node, ("nodes", name)), node.without(KEY)
+            keys.of_node = _read_key(expansion, node, ("nodes", name))
+            stripped_node = node.without(KEY)
         interfaces = node.get("interfaces")
         for interface_name, interface in interfaces.items() if isinstance(interfaces, MarkedDict) else ():
             if not isinstance(interface, MarkedDict) or KEY not in interface:
@@ -164,15 +165,14 @@ def _describe_conflict(node: str, interface: str, device: str, bridge: str | Non
             message,
             "remove either this key or the entry under 'links', because an interface can have only one link",
         )
-    message = (
-        (
+    if bridge is None:
+        message = (
             f"VLAN interface {end} cannot have its own bridge. It must use the bridge of its parent "
             f"interface {shown(device)}, but the parent has no bridge"
         )
-        if bridge is None
-        else (
+    else:
+        message = (
             f"VLAN interface {end} cannot have its own bridge. It must use bridge {shown(bridge)}, like "
             f"its parent interface {shown(device)}"
         )
-    )
     return message, f"remove this key, and set 'bridge' on interface {shown(device)} instead"

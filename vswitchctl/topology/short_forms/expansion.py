@@ -136,4 +136,7 @@ class Expansion:
 
     def written_path(self, path: Path) -> Path:
         """Translate a key path in the expanded document to the matching path in the user's file."""
-        return next((self.origins[path[:size]] for size in (2, 3, 4) if path[:size] in self.origins), path)
+        for size in (2, 3, 4):
+            if path[:size] in self.origins:
+                return self.origins[path[:size]]
+        return path

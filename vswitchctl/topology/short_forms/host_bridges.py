@@ -203,17 +203,16 @@ def _count_vlans(node: MarkedDict) -> int:
 
 
 def _report_too_many(expansion: Expansion, origin: Origin, vlans: int) -> None:
-    message = (
-        (
+    if vlans > MAX_UPLINK_VLANS:
+        message = (
             "the 'hosts' lists would generate uplinks with too many VLANs. The limit is "
             f"{MAX_UPLINK_VLANS:,} VLANs for all generated uplinks together"
         )
-        if vlans > MAX_UPLINK_VLANS
-        else (
+    else:
+        message = (
             "the topology would have too many links, because a link is generated for each host in a node's "
             f"'hosts' list. The limit is {MAX_HOST_LINKS:,} generated links"
         )
-    )
     expansion.report(
         origin, message, "remove unnecessary hosts from the 'hosts' list of each node, or split the topology"
     )

@@ -20,7 +20,9 @@ def imply_host_port_acl(expansion: Expansion, *, partial: bool) -> None:
     The ACL is defined too, unless the file defines it. A fragment (`partial=True`) cannot add an ACL to its
     topology, so it must name one.
     """
-    for name, node in () if partial else expansion.entries("nodes"):
+    if partial:
+        return
+    for name, node in expansion.entries("nodes"):
         interfaces = node.get("interfaces")
         if node.get("kind") != "host-port" or not isinstance(interfaces, MarkedDict):
             continue

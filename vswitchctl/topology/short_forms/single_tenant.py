@@ -17,12 +17,11 @@ def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
     A file without tenants gets a tenant that is named after the topology. This does not apply to a fragment
     (`partial=True`), which has no topology name.
     """
-    owned = [
-        (section, name, entry)
-        for section in ("networks", "nodes", "routers")
-        for name, entry in expansion.entries(section)
-        if section != "nodes" or entry.get("kind") in ENDPOINT_KINDS
-    ]
+    owned = []
+    for section in ("networks", "nodes", "routers"):
+        for name, entry in expansion.entries(section):
+            if section != "nodes" or entry.get("kind") in ENDPOINT_KINDS:
+                owned.append((section, name, entry))
     without_tenant = [(section, name, entry) for section, name, entry in owned if "tenant" not in entry]
     if not without_tenant:
         return
@@ -51,9 +50,11 @@ def _only_tenant(expansion: Expansion, *, may_add: bool) -> str | None:
         name = next(iter(tenants))
     elif not may_add:
         return None
-    elif is_name(name := data.get("name")):
-        data.put("tenants", mark({name: {}}, data.places["name"]), data.places["name"])
-        expansion.origins["tenants", name] = ("name",)
+    else:
+        name = data.get("name")
+        if is_name(name):
+            data.put("tenants", mark({name: {}}, data.places["name"]), data.places["name"])
+            expansion.origins["tenants", name] = ("name",)
     if is_name(name):
         return name
     expansion.broken.add("tenants/*")

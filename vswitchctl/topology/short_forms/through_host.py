@@ -37,6 +37,14 @@ class _Refused(Exception):
     """Carries the key, the message and the remedy of an error in a router."""
 
 
+def _refuse_dependent_keys(router: MarkedDict) -> None:
+    for key in ("transit", "bridge"):
+        if router.get(key) is not None:
+            raise _Refused(
+                key, f"'{key}' needs 'through_host'", "add 'through_host: true', or remove the key"
+            )
+
+
 def expand_through_host(expansion: Expansion, bridges: HostBridges) -> None:
     for name, router in expansion.entries("routers"):
         if not router.keys() & KEYS:
@@ -47,10 +55,8 @@ def expand_through_host(expansion: Expansion, bridges: HostBridges) -> None:
         try:
             if router.get("through_host") not in (None, False):
                 _connect(expansion, bridges, name, router, plain)
-            elif key := next((key for key in KEYS[1:] if router.get(key) is not None), ""):
-                raise _Refused(
-                    key, f"'{key}' needs 'through_host'", "add 'through_host: true', or remove the key"
-                )
+            else:
+                _refuse_dependent_keys(router)
         except _Refused as error:
             key, message, remedy = error.args
             expansion.report(Origin(("routers", name, key), router.places[key]), message, remedy)
@@ -92,8 +98,9 @@ def _connect(
     transit: dict[str, Any] = {
         "subnets": [str(subnet) for subnet in transits],
         "gateway": [str(subnet[2]) for subnet in transits],
-        **({"tenant": router["tenant"]} if "tenant" in router else {}),
     }
+    if "tenant" in router:
+        transit["tenant"] = router["tenant"]
     device = device_name(str(topology), uplink, "exit")
     node = {"kind": "uplink", "interface": device, "network": network, "lan": SEPARATE, "through_host": True}
     expansion.add("networks", network, transit, origin)
@@ -135,7 +142,7 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
     number = int.from_bytes(hashlib.blake2b(seed.encode(), digest_size=4).digest())
     transits: dict[int, AnyNetwork] = {}
     for version, (pool, length) in TRANSIT_RANGES.items():
-        size = 1 << pool.max_prefixlen - length
+        size = 1 << (pool.max_prefixlen - length)
         transits[version] = ip_network((pool[number * size % pool.num_addresses], length))
     for text in _items(router.get("transit")):
         try:
@@ -177,4 +184,6 @@ def _written_routes(router: MarkedDict, transits: list[AnyNetwork]) -> MarkedLis
 
 def _items(value: object) -> list[Any]:
     """Return the items of a key that takes one value or a list."""
-    return list(value) if isinstance(value, list) else [] if value is None else [value]
+    if value is None:
+        return []
+    return list(value) if isinstance(value, list) else [value]

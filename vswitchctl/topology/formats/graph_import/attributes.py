@@ -45,7 +45,11 @@ def is_native_node(attributes: MarkedDict) -> bool:
 def label_of(attributes: MarkedDict, keys: Sequence[str] = LABELS) -> str:
     """Return the display label as one line without control characters, or '' if there is no label."""
     lowered = {key.lower(): value for key, value in attributes.items()}
-    return next(filter(None, (to_single_line(lowered.get(key)) for key in keys)), "")
+    for key in keys:
+        label = to_single_line(lowered.get(key))
+        if label:
+            return label
+    return ""
 
 
 def to_single_line(value: Any) -> str:
@@ -69,11 +73,9 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
     is_host = not is_native and has_host_role(attributes)
     if is_native:
         kind = attributes["kind"]
-        valid_keys = {
-            "name",
-            *NODE_KINDS[kind].model_fields,
-            *((*INLINE_INTERFACE_KEYS, "interface") if kind == "namespace" else ()),
-        }
+        valid_keys = {"name", *NODE_KINDS[kind].model_fields}
+        if kind == "namespace":
+            valid_keys.update(INLINE_INTERFACE_KEYS, ["interface"])
     else:
         valid_keys = {"description"}
         node.put("kind", "namespace" if is_host else "bridge", attributes.place)
@@ -92,7 +94,9 @@ def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge
     UDP port are copied as well.
     """
     edges = list(edges)
-    valid_keys = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}
+    valid_keys = {"description", NETWORK}
+    if own:
+        valid_keys |= {ORDER, "interface", "kind", "port"}
     converted_edges = []
     for edge, weight in zip(edges, weights([edge.attributes for edge in edges], notes), strict=True):
         link = MarkedDict(edge.attributes.place)

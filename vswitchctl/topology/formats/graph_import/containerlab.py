@@ -36,12 +36,18 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
             if key not in ("kind", "group"):
                 notes.attribute(key)
     links = lab.get("links")
-    for link, place in zip(links, links.places, strict=True) if isinstance(links, MarkedList) else ():
+    if not isinstance(links, MarkedList):
+        return graph
+    for link, place in zip(links, links.places, strict=True):
         ends = [
-            end for end in _link_endpoints(link) if end[0] in graph.vertices or end[0] not in _EXTERNAL_NAMES
+            (node_name, interface)
+            for node_name, interface in _link_endpoints(link)
+            if node_name in graph.vertices or node_name not in _EXTERNAL_NAMES
         ]
         graph.hyperedges.append(Hyperedge(tuple(ends), MarkedDict(place)))
-        for key in link if isinstance(link, MarkedDict) else ():
+        if not isinstance(link, MarkedDict):
+            continue
+        for key in link:
             if key not in ("endpoints", "endpoint", "type"):
                 notes.attribute(key)
     return graph
@@ -52,9 +58,11 @@ def _node_kind(settings: MarkedDict, lab: MarkedDict) -> str:
     groups = lab.get("groups")
     defaults = lab.get("defaults")
     group = groups.get(str(settings.get("group"))) if isinstance(groups, MarkedDict) else None
-    parts = (part for part in (settings, group, defaults) if isinstance(part, MarkedDict))
-    kind = next((part["kind"] for part in parts if "kind" in part), "")
-    return kind if isinstance(kind, str) else ""
+    for part in (settings, group, defaults):
+        if isinstance(part, MarkedDict) and "kind" in part:
+            kind = part["kind"]
+            return kind if isinstance(kind, str) else ""
+    return ""
 
 
 def _link_endpoints(link: Any) -> Iterator[tuple[str, str]]:

@@ -125,9 +125,6 @@ def merge_parallel_links(graph: AttributedGraph, notes: Notes) -> None:
         len(graph.edges) - len(cheapest_edges),
     )
     graph.edges = list(cheapest_edges.values())
-    for edge, cost in zip(
-        graph.edges,
-        scale_to_integer_costs([edge.attributes["cost"] for edge in graph.edges], notes),
-        strict=True,
-    ):
+    costs = scale_to_integer_costs([edge.attributes["cost"] for edge in graph.edges], notes)
+    for edge, cost in zip(graph.edges, costs, strict=True):
         edge.attributes["cost"] = cost

@@ -92,7 +92,8 @@ class _NetworkNames:
 
     def of(self, tenant: str, switch: str, edge: Edge) -> str:
         declared_name = as_name(str(edge.attributes.get(NETWORK, "")))
+        if declared_name:
+            return declared_name
         number = len(self._names) + 1
-        return declared_name or self._names.setdefault(
-            (tenant, self._part.get(switch, 0)), f"lan-{number}" if number > 1 else "lan"
-        )
+        new_name = f"lan-{number}" if number > 1 else "lan"
+        return self._names.setdefault((tenant, self._part.get(switch, 0)), new_name)

@@ -76,12 +76,18 @@ def _is_edge_list(edges: Any) -> bool:
     """
     if not isinstance(edges, MarkedList):
         return False
-    return all(any(key in _flatten_attributes(edge, edges.place) for key in _SOURCES) for edge in edges[:1])
+    if not edges:
+        return True
+    first_edge = _flatten_attributes(edges[0], edges.place)
+    return any(key in first_edge for key in _SOURCES)
 
 
 def _find_collection(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList | None:
-    parts = (whole.get(key) for key in keys)
-    return next((part for part in parts if isinstance(part, MarkedDict | MarkedList)), None)
+    for key in keys:
+        part = whole.get(key)
+        if isinstance(part, MarkedDict | MarkedList):
+            return part
+    return None
 
 
 def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Place]]:
@@ -102,7 +108,8 @@ def _graph_attributes(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
     """
     attributes = MarkedDict(whole.place)
     nested_attributes = data.get("graph")
-    for part in (nested_attributes if isinstance(nested_attributes, MarkedDict) else attributes, data):
+    parts = [nested_attributes, data] if isinstance(nested_attributes, MarkedDict) else [data]
+    for part in parts:
         for key, value in part.items():
             if key not in (*_NODES, *_EDGES, *_STRUCTURE_KEYS, *attributes):
                 attributes.put(key, value, part.places[key])
@@ -127,9 +134,11 @@ def _flatten_attributes(item: Any, place: Place) -> MarkedDict:
 
 
 def _first_text_value(attributes: MarkedDict, keys: tuple[str, ...]) -> str:
-    values = (attributes.get(key) for key in keys)
-    texts = (str(value) for value in values if isinstance(value, str | int) and not isinstance(value, bool))
-    return next(filter(None, texts), "")
+    for key in keys:
+        value = attributes.get(key)
+        if isinstance(value, str | int) and not isinstance(value, bool) and str(value):
+            return str(value)
+    return ""
 
 
 def _resolve_node_id(

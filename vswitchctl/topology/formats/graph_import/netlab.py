@@ -52,7 +52,8 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
             if value is not None:
                 attributes.put(key, value, place)
         graph.hyperedges.append(Hyperedge(tuple((end, "") for end in ends), attributes))
-        for key in link if isinstance(link, MarkedDict) else ():
+        link_keys = link if isinstance(link, MarkedDict) else ()
+        for key in link_keys:
             if key not in nodes and key not in ("interfaces", "name", "ospf.cost", "vlan.access"):
                 notes.attribute(key)
     return graph
@@ -81,12 +82,12 @@ def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
         for name, node in nodes.items():
             place = nodes.places[name]
             yield name, (node if isinstance(node, MarkedDict) else MarkedDict(place), place)
-    for node, place in zip(nodes, nodes.places, strict=True) if isinstance(nodes, MarkedList) else ():
-        listed_name = node.get("name") if isinstance(node, MarkedDict) else node
-        yield (
-            str(listed_name),
-            (node.without("name") if isinstance(node, MarkedDict) else MarkedDict(place), place),
-        )
+    elif isinstance(nodes, MarkedList):
+        for node, place in zip(nodes, nodes.places, strict=True):
+            if isinstance(node, MarkedDict):
+                yield str(node.get("name")), (node.without("name"), place)
+            else:
+                yield str(node), (MarkedDict(place), place)
     groups = data.get("groups")
     if not isinstance(groups, MarkedDict):
         return
@@ -111,12 +112,16 @@ def _groups_by_node(data: MarkedDict, names: Collection[str]) -> dict[str, list[
     """Return the groups of each node. A group can list its members by name or by wildcard pattern."""
     memberships: dict[str, list[MarkedDict]] = {name: [] for name in names}
     groups = data.get("groups")
-    for group in groups.values() if isinstance(groups, MarkedDict) else ():
+    if not isinstance(groups, MarkedDict):
+        return memberships
+    for group in groups.values():
         if not isinstance(group, MarkedDict) or not ("role" in group or "device" in group):
             continue
         members = set(_members(group))
         patterns = {member for member in members if not set(member).isdisjoint("*?[")}
-        members = (members - patterns).union(*(matching_names(names, pattern) for pattern in patterns))
+        members -= patterns
+        for pattern in patterns:
+            members.update(matching_names(names, pattern))
         for name in members & memberships.keys():
             memberships[name].append(group)
     return memberships
@@ -143,8 +148,11 @@ def _links(data: MarkedDict) -> Iterator[tuple[Any, Place]]:
     yield from _flatten_links(data.get("links"))
     for section in _SECTIONS_WITH_LINKS:
         entries = data.get(section)
-        for entry in entries.values() if isinstance(entries, MarkedDict) else ():
-            yield from _flatten_links(entry.get("links") if isinstance(entry, MarkedDict) else None)
+        if not isinstance(entries, MarkedDict):
+            continue
+        for entry in entries.values():
+            if isinstance(entry, MarkedDict):
+                yield from _flatten_links(entry.get("links"))
 
 
 def _flatten_links(links: Any) -> Iterator[tuple[Any, Place]]:
@@ -165,7 +173,11 @@ def _access_vlan(link: Any) -> Any:
     The setting `vlan.access` can be on the link itself or on one of its interfaces.
     """
     ends = link.values() if isinstance(link, MarkedDict) else ()
-    return next(filter(None, (get_dotted_key(part, "vlan.access") for part in (link, *ends))), None)
+    for part in (link, *ends):
+        vlan = get_dotted_key(part, "vlan.access")
+        if vlan:
+            return vlan
+    return None
 
 
 def _linked_nodes(link: Any, nodes: dict[str, Any]) -> Iterator[str]:

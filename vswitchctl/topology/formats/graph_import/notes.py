@@ -45,8 +45,8 @@ class Notes:
                 shown(key, quoted=False) for key in list(self._attributes)[:_MAX_LISTED_ATTRIBUTES]
             )
             unlisted_count = len(self._attributes) - _MAX_LISTED_ATTRIBUTES
-            count = f"{len(self._attributes)} attribute{'' if len(self._attributes) == 1 else 's'}"
-            lines.append(
-                f"ignored {count}: {names_text}{f' and {unlisted_count} more' if unlisted_count > 0 else ''}"
-            )
+            if unlisted_count > 0:
+                names_text += f" and {unlisted_count} more"
+            noun = "attribute" if len(self._attributes) == 1 else "attributes"
+            lines.append(f"ignored {len(self._attributes)} {noun}: {names_text}")
         return tuple(lines)

@@ -84,7 +84,9 @@ def _decode_graph_file(raw: bytes, source: Source, notes: Notes) -> str:
 
 def _read_xml_graph(text: str, source: Source) -> AttributedGraph | None:
     root = re.search(r"<(?:\w+:)?([A-Za-z]\w*)", text)
-    return (read_gexf if root and root.group(1) == "gexf" else parse_graphml)(text, source)
+    if root and root.group(1) == "gexf":
+        return read_gexf(text, source)
+    return parse_graphml(text, source)
 
 
 def _read_json_or_yaml_graph(
@@ -92,7 +94,8 @@ def _read_json_or_yaml_graph(
 ) -> AttributedGraph | None:
     if is_json and re.search("NaN|Infinity", text):
         text = _NON_FINITE_NUMBER.sub(lambda match: match.group(1) or "null", text)
-    parsed = (read_json if is_json else read_yaml)(text, source.place.file)
+    read = read_json if is_json else read_yaml
+    parsed = read(text, source.place.file)
     data: Any = parsed.data
     # Be lenient with imported files: report only syntax errors and duplicate keys.
     # Ambiguous YAML values, such as an unquoted 'yes', are accepted as strings.
