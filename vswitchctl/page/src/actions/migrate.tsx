@@ -58,13 +58,13 @@ function readOptions(form: FormData) {
 function Destination({ source, isOptional }: { source: string; isOptional?: boolean }) {
   const endpoints = Map.groupBy(nodes.value.filter(isEndpoint), (node) => node.host);
   const others = (hosts.data.value ?? []).filter(({ name }) => name !== source).sort(byName);
+  let placeholder = isOptional ? "Any suitable host" : "Choose a host";
+  if (!others.length) placeholder = "There is no other host";
   return (
     <label class="field">
       Destination host
       <select name="to" required={!isOptional} autofocus>
-        <option value="">
-          {!others.length ? "There is no other host" : isOptional ? "Any suitable host" : "Choose a host"}
-        </option>
+        <option value="">{placeholder}</option>
         {others.map(({ name, reachable }) => (
           <option key={name} value={name} disabled={!reachable}>
             {name} ({reachable ? count(endpoints.get(name)?.length ?? 0, "endpoint") : "does not reply"})

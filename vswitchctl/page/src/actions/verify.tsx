@@ -24,7 +24,8 @@ function describeIsolation({
   if (status === "false") return `Tenant ${tenant} reaches tenant ${other}: ${counterexample?.sentence}`;
   if (status === "unproven")
     return `The isolation of tenant ${tenant} from tenant ${other} is not proven${reason ? `: ${reason}` : ""}.`;
-  return `The topology connects tenant ${tenant} to tenant ${other}: ${[...routers.map((router) => `router ${router}`), ...mirrors].join("; ")}`;
+  const connections = [...routers.map((router) => `router ${router}`), ...mirrors];
+  return `The topology connects tenant ${tenant} to tenant ${other}: ${connections.join("; ")}`;
 }
 
 const breaksIsolation = ({ status, lost }: Schemas["IsolationView"]) =>

@@ -94,13 +94,14 @@ export function Table<Row>(props: TableProps<Row>) {
     scrollToTop();
   }
 
+  const sortDirection = order.direction > 0 ? "ascending" : "descending";
   const headings = columns.map((column) => (
     <th
       key={column.title}
       scope="col"
       class={column.numeric ? "numeric" : ""}
       style={{ width: `${(100 * (column.width ?? 1)) / totalWidth(columns)}%` }}
-      aria-sort={column !== sortColumn ? undefined : order.direction > 0 ? "ascending" : "descending"}
+      aria-sort={column === sortColumn ? sortDirection : undefined}
     >
       {column.title ? (
         <button type="button" onClick={() => sortBy(column)}>
@@ -112,6 +113,14 @@ export function Table<Row>(props: TableProps<Row>) {
       )}
     </th>
   ));
+
+  function renderContent() {
+    if (shownRows.length > 0)
+      return <Rows {...props} columns={columns} rows={shownRows} headings={headings} />;
+    if (!props.rows) return <Loading />;
+    return <Empty>{rows.length ? "No row matches the filter." : empty}</Empty>;
+  }
+
   return (
     <div class={`table ${fill ? "fill" : ""} ${isPhone.value ? "stacked" : ""}`} ref={frame}>
       {(fill || toolbar || filter || rows.length > MAX_ROWS_WITHOUT_FILTER) && (
@@ -133,13 +142,7 @@ export function Table<Row>(props: TableProps<Row>) {
           </span>
         </div>
       )}
-      {shownRows.length > 0 ? (
-        <Rows {...props} columns={columns} rows={shownRows} headings={headings} />
-      ) : props.rows ? (
-        <Empty>{rows.length ? "No row matches the filter." : empty}</Empty>
-      ) : (
-        <Loading />
-      )}
+      {renderContent()}
     </div>
   );
 }

@@ -43,7 +43,8 @@ export function mergeDraft(draft: Draft, current: AppliedFile): Draft {
 
 /** Return the line of `after` to which a line of `before` has moved. */
 export function followLine(line: number, before: string, after: string): number {
-  let [oldLine, newLine] = [1, 1];
+  let oldLine = 1;
+  let newLine = 1;
   for (const { added, removed, count } of diffLines(before, after)) {
     if (!added && line < oldLine + count) return removed ? newLine : newLine + line - oldLine;
     if (!added) oldLine += count;

@@ -196,7 +196,8 @@ function Workspace({
   const errors = findings?.filter((finding) => finding.severity === "error").length;
 
   const { query } = route.value;
-  const [citedFile, citedLine] = [query.get("file"), Number(query.get("line"))];
+  const citedFile = query.get("file");
+  const citedLine = Number(query.get("line"));
   const hasMovedLines = Object.keys(applied?.lines ?? {}).length > 0;
   const isShownFile = !citedFile || (applied?.original && !hasMovedLines && citedFile === applied.file);
   const line = isShownFile ? citedLine : applied?.lines?.[`${citedFile}:${citedLine}`];
@@ -258,6 +259,11 @@ function Workspace({
   );
 }
 
+function toneOfSeverity(severity: string) {
+  if (severity === "error") return "bad";
+  return severity === "warning" ? "warn" : "neutral";
+}
+
 function Findings({ findings, onSelect }: { findings: Finding[]; onSelect(line: number): void }) {
   if (!findings.length) return null;
   return (
@@ -265,10 +271,7 @@ function Findings({ findings, onSelect }: { findings: Finding[]; onSelect(line: 
       {findings.slice(0, MAX_LISTED_FINDINGS).map(({ severity, line, message, remedy }) => (
         <li>
           <button onClick={() => onSelect(line)}>
-            <Badge tone={severity === "error" ? "bad" : severity === "warning" ? "warn" : "neutral"}>
-              {severity}
-            </Badge>{" "}
-            {line > 0 && <b>Line {line}: </b>}
+            <Badge tone={toneOfSeverity(severity)}>{severity}</Badge> {line > 0 && <b>Line {line}: </b>}
             {message}
             {remedy && <span class="soft">; {remedy}</span>}
           </button>

@@ -15,9 +15,8 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   const { declared, impact } = plan;
   const traffic = declared?.traffic ?? declared?.partial_traffic ?? [];
   const notCompared = declared?.not_compared ?? [];
-  if (
-    ![declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows].some((list) => list?.length)
-  ) {
+  const lists = [declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows];
+  if (!lists.some((list) => list?.length)) {
     return <p>Nothing would change in the network.</p>;
   }
   return (

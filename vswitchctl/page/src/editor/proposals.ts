@@ -180,11 +180,11 @@ export async function proposeRollback(topology: string, generation: number): Pro
   const params = { path: { topology }, query: { generation, wait: APPLY_TIMEOUT } };
   const commit = () =>
     body(api.POST("/topologies/{topology}:rollback", { params, headers: precondition(plan.generation) }));
-  const warnings =
-    generation > ((await lastConfirmed(topology)) ?? generation)
-      ? [
-          `Generation ${generation} was never confirmed. The rollback stops the timer, and so makes it permanent.`,
-        ]
-      : [];
+  const confirmed = (await lastConfirmed(topology)) ?? generation;
+  const warnings: string[] = [];
+  if (generation > confirmed)
+    warnings.push(
+      `Generation ${generation} was never confirmed. The rollback stops the timer, and so makes it permanent.`,
+    );
   return { plan, before, after, warnings, rollbackTo: generation, commit };
 }

@@ -49,6 +49,7 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
     setOperation(result);
     onApplied?.(result.topology);
   }
+  const applyLabel = rollbackTo ? `Roll back to generation ${rollbackTo}` : "Apply";
   const canApply = proposal && isOperator.value;
   const footer = (
     <>
@@ -76,7 +77,7 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
           disabled={task.isBusy}
           onClick={() => task.run(() => apply(proposal))}
         >
-          {task.isBusy ? "Applying …" : rollbackTo ? `Roll back to generation ${rollbackTo}` : "Apply"}
+          {task.isBusy ? "Applying …" : applyLabel}
         </button>
       )}
     </>

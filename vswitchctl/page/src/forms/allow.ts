@@ -78,7 +78,10 @@ export const allowTraffic =
       const firstStateful = rules.findIndex(
         (rule) => rule.direction === direction && rule.stateful !== false,
       );
-      if (firstStateful >= 0) rule.placeAt((index = Math.min(index, firstStateful)));
+      if (firstStateful >= 0) {
+        index = Math.min(index, firstStateful);
+        rule.placeAt(index);
+      }
       form.warnings.push("The new rule must be stateless, so the replies may need a rule of their own.");
     }
     const cause = blocker

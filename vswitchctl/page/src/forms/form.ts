@@ -61,7 +61,8 @@ function listOf(convert: (word: string) => unknown): Format {
     read: (value) => asList(value).join(", "),
     write(text, isNew) {
       const items = splitList(text).map(convert);
-      return !items.length ? null : items.length === 1 && isNew ? items[0] : items;
+      if (!items.length) return null;
+      return items.length === 1 && isNew ? items[0] : items;
     },
   };
 }
@@ -111,9 +112,8 @@ export class Form {
     if (control === "select" && question.isRequired && !choices.some(({ value }) => value === initial))
       choices.unshift({ value: "", label: "Choose …" });
     // The choices can change with an earlier answer.
-    if (control === "select")
-      value =
-        [value, initial].find((text) => choices.some(({ value }) => value === text)) ?? choices[0]?.value;
+    const isOffered = (text: string) => choices.some((choice) => choice.value === text);
+    if (control === "select") value = [value, initial].find(isOffered) ?? choices[0]?.value;
     // The browser takes separators for an answer, but the file would get no key, which often means "all".
     const isBlank = control === "text" && value && !splitList(value).length;
     const error = isBlank && (question.isRequired || value.includes(",")) ? "Enter a value." : question.error;

@@ -45,9 +45,8 @@ function deniesByDefault(subject: Subject, nic: Nic): boolean {
 /** Say what the ACLs of the targets do with the connections. `exposed` is what NAT opens without them. */
 function warnOfAcls({ subject, warnings }: Form, targets: string[], exposed: string): void {
   const nics = subject.interfaces.filter((nic) => targets.some((target) => isTarget(nic, target)));
-  const [guarded, open] = [true, false].map((denies) =>
-    listSome(nics.filter((nic) => deniesByDefault(subject, nic) === denies).map((nic) => nic.node)),
-  );
+  const guarded = listSome(nics.filter((nic) => deniesByDefault(subject, nic)).map((nic) => nic.node));
+  const open = listSome(nics.filter((nic) => !deniesByDefault(subject, nic)).map((nic) => nic.node));
   const absent = targets.filter(
     (target) => target.includes("/") && !nics.some((nic) => isTarget(nic, target)),
   );
@@ -83,7 +82,10 @@ function askTargets(forward: Entry, router: string): void {
     isNarrow: true,
   });
   // The name of a VM may contain spaces, so only commas separate the targets.
-  const targets = names.split(",").flatMap((name) => name.trim() || []);
+  const targets = names
+    .split(",")
+    .map((name) => name.trim())
+    .filter(Boolean);
   const texts = targets.map((name) => (port ? `${name}:${port}` : name));
   if (names === initial && port === initialPort) return;
   forward.set("to", texts.length === 1 && !stored.length ? texts[0] : texts);

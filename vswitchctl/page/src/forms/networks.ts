@@ -119,7 +119,8 @@ export const deleteNetwork =
     warnOfJoinedVms(form, name);
     const tags = [...trunkGroups(form).values()].flat().map((node) => tagPath(node, name));
     const inRouter = findInRouters(form, name);
-    return [path, ...(inRouter ? [inRouter.path] : []), ...tags.filter((tag) => valueAt(written, tag))].map(
-      (path) => ({ op: "remove", path }),
-    );
+    const paths = [path];
+    if (inRouter) paths.push(inRouter.path);
+    paths.push(...tags.filter((tag) => valueAt(written, tag)));
+    return paths.map((path) => ({ op: "remove", path }));
   };

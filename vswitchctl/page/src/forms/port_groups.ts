@@ -7,6 +7,11 @@ import { listSome, namesOf } from "./names";
 
 const pathOf = (network: string, name: string) => ["networks", network, "portgroups", name];
 
+function describeChosenAcls(chosen: string[]): string {
+  if (!chosen.length) return "Without an ACL, the VMs accept all traffic.";
+  return chosen.length > 1 ? `They are checked in the order ${chosen.join(", ")}.` : "";
+}
+
 function askSettings(group: Entry): FileEdit[] {
   const { form } = group;
   const { acls, qos } = form.subject.topology;
@@ -14,12 +19,7 @@ function askSettings(group: Entry): FileEdit[] {
     const chosen = splitList(
       group.ask("acls", { label: "ACLs", control: "checkboxes", choices: namesOf(acls) }, WORDS),
     );
-    form.fields.at(-1)!.hint =
-      chosen.length > 1
-        ? `They are checked in the order ${chosen.join(", ")}.`
-        : chosen.length
-          ? ""
-          : "Without an ACL, the VMs accept all traffic.";
+    form.fields.at(-1)!.hint = describeChosenAcls(chosen);
   }
   if (namesOf(qos).length)
     group.ask("qos", { label: "QoS profile", choices: [{ value: "", label: "none" }, ...namesOf(qos)] });

@@ -95,7 +95,8 @@ function warnOfDefault(form: Form, acl: string, others: Rule[], before?: Directi
     const restricts = (other: string) => other !== acl && hasRules(subject, other, direction);
     return listUsers(usersOf(subject, acl).filter(({ acls }) => !acls.some(restricts)));
   }
-  const [closed, opened] = [after, before].map(affectedUsers);
+  const closed = affectedUsers(after);
+  const opened = affectedUsers(before);
   if (closed)
     warnings.push(
       `This is the first ${after}bound rule of ACL ${acl}, which then denies all other ${after}bound traffic for ${closed}.`,

@@ -91,7 +91,10 @@ export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onTogg
         aria-label={label}
         aria-describedby="map-keys"
         tabindex={0}
-        onClick={(event) => onSelect((clicked.current = itemId(event)))}
+        onClick={(event) => {
+          clicked.current = itemId(event);
+          onSelect(clicked.current);
+        }}
         onDblClick={toggle}
         onKeyDown={handleKey}
       >

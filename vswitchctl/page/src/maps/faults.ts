@@ -1,6 +1,6 @@
 /** Assigns the faults that the API reports to the hosts, nodes and links of the map. */
 
-import type { Cable, Fault, Site, SiteNode } from "./site";
+import type { Cable, Fault, Site, SiteNode } from "./site_types";
 
 /** Return the id of the node that an entity such as "nodes/web1" or "interfaces/web1:eth0" names, or "". */
 export function nodeId({ topology, entity }: { topology: string; entity: string }): string {
@@ -39,7 +39,8 @@ export function placeFaults(site: Site, faults: readonly Fault[]): void {
     const isOfHost = fault.kind === "host" || fault.kind === "switch";
     if (!isOfHost && isConsequence(fault)) continue;
     site.hosts.get(fault.host)?.faults.push(isOfHost ? fault : degraded(fault));
-    for (const local of fault.kind === "switch" ? (site.onHost.get(fault.host) ?? []) : []) {
+    if (fault.kind !== "switch") continue;
+    for (const local of site.onHost.get(fault.host) ?? []) {
       if (local.kind === "bridge") local.faults.push(fault);
     }
   }

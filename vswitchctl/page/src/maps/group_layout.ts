@@ -67,7 +67,8 @@ export function layOutGroup(group: Group, lines: Line[]): GroupLayout {
     moved(card, { x: card.width, y: card.height }),
   ]);
   const points = corners.length ? [...corners, ...[...routes.values()].flat()] : [{ x: 0, y: 0 }];
-  const [xs, ys] = [points.map(({ x }) => x), points.map(({ y }) => y)];
+  const xs = points.map(({ x }) => x);
+  const ys = points.map(({ y }) => y);
   const padding = group.hasFrame ? FRAME_PADDING : 0;
   const titleWidth = group.hasFrame ? TITLE_INDENT + labelWidth(group.name, "title") + padding : 0;
   // The lines that leave the group must pass to the right of its title.

@@ -25,7 +25,8 @@ function findGroup(scene: Scene, id: string) {
 
 export function MapView() {
   const { parts, query } = route.value;
-  const [selected, tenant] = [query.get("select") ?? "", query.get("tenant") ?? ""];
+  const selected = query.get("select") ?? "";
+  const tenant = query.get("tenant") ?? "";
   const selectedNode = site.value.nodes.get(selected.replace(/^node\//, ""));
   const selectedDevice = selectedNode && !isEndpoint(selectedNode) ? selectedNode : undefined;
   const isPhysical = parts[0] === "physical" || selected.startsWith("host/") || Boolean(selectedDevice);
@@ -37,7 +38,8 @@ export function MapView() {
     (node) => !tenant || node.tenant === tenant || (isPhysical && !node.tenant),
   ).length;
   const foldsAll = folding.all ?? nodeCount > MAX_UNFOLDED_NODES;
-  const [networkList, routerList] = isPhysical ? [] : [networks.data.value, routers.data.value];
+  const networkList = isPhysical ? undefined : networks.data.value;
+  const routerList = isPhysical ? undefined : routers.data.value;
   const error = !isPhysical && (networks.error.value || routers.error.value);
   const scene = useMemo(() => {
     const isFolded = (id: string) =>
@@ -55,24 +57,17 @@ export function MapView() {
     [migrations.data.value],
   );
   const marks = useMemo(() => {
-    const marks = new Map(
-      moving.flatMap(
-        (move) =>
-          [
-            [`node/${nodeId(move)}`, "migrating"],
-            [`host/${move.to_host}`, "receiving"],
-          ] as [string, string][],
-      ),
-    );
+    const marks = new Map<string, string>();
+    for (const move of moving) {
+      marks.set(`node/${nodeId(move)}`, "migrating");
+      marks.set(`host/${move.to_host}`, "receiving");
+    }
     return marks.set(selected, `selected ${marks.get(selected) ?? ""}`);
   }, [selected, JSON.stringify(moving)]);
 
   const selectedGroup = scene && findGroup(scene, selected);
-  const item =
-    scene &&
-    [...itemsOf([...scene.shared, ...(selectedGroup?.cards ?? [])]), ...scene.groups].find(
-      ({ id }) => id === selected,
-    );
+  const visibleCards = [...(scene?.shared ?? []), ...(selectedGroup?.cards ?? [])];
+  const item = [...itemsOf(visibleCards), ...(scene?.groups ?? [])].find(({ id }) => id === selected);
   function toggle(id: string) {
     const group = scene && findGroup(scene, id);
     if (group) setFolding({ ...folding, groups: { ...folding.groups, [group.id]: !group.isFolded } });

@@ -7,7 +7,8 @@ import { formatRate } from "../format";
 import { portRates } from "../state/inventory";
 import { href, objectHref } from "../state/router";
 import { type Item, kindName } from "./scene";
-import { isEndpoint, site, type SiteNode } from "./site";
+import { isEndpoint, site } from "./site";
+import type { SiteNode } from "./site_types";
 
 const MAX_LISTED_FAULTS = 4;
 

@@ -107,7 +107,8 @@ function planRows(groupRows: GroupLayout[][], shared: SizedCard[], laneNames: Ma
     );
     const lanes = new Map<string, number>();
     for (const name of new Set([...(index ? [] : shared.map(({ card }) => card.id)), ...used])) {
-      lanes.set(name, (y += LANE_GAP));
+      y += LANE_GAP;
+      lanes.set(name, y);
       if (earlierLanes.has(name) && !risers.has(name)) risers.set(name, risers.size * LANE_GAP);
       earlierLanes.add(name);
     }

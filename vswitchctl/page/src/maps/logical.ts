@@ -11,7 +11,8 @@ import {
   type Scene,
   type SceneOptions,
 } from "./scene";
-import { byName, type Fault, isEndpoint, type Site, type SiteNode } from "./site";
+import { byName, isEndpoint } from "./site";
+import type { Fault, Site, SiteNode } from "./site_types";
 
 type Network = Schemas["NetworkView"];
 type Router = Schemas["RouterView"];

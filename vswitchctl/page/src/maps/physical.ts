@@ -14,7 +14,8 @@ import {
   type Scene,
   type SceneOptions,
 } from "./scene";
-import { isEndpoint, type Site, type SiteHost, type SiteNode } from "./site";
+import { isEndpoint } from "./site";
+import type { Site, SiteHost, SiteNode } from "./site_types";
 
 export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): Scene {
   const isShown = (node: SiteNode) => !tenant || !node.tenant || node.tenant === tenant;
@@ -28,7 +29,8 @@ export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): S
       return { ...link, from: cardId(a), to: cardId(b), isTunnel };
     });
   const groups = [...site.hosts.values()].map((host): Group => {
-    const [item, nodes] = [hostItem(host), nodesOn(host.name)];
+    const item = hostItem(host);
+    const nodes = nodesOn(host.name);
     if (isFolded(item.id))
       return { ...item, cards: [foldedCard(item, nodes)], isFolded: true, hasFrame: false };
     return { ...item, cards: buildCards(site, host.name, nodes), isFolded: false, hasFrame: true };

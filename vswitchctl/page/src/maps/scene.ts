@@ -7,7 +7,8 @@
 
 import { worstHealth } from "../state/health";
 import type { ObjectRef } from "../state/router";
-import { type Condition, IN_SYNC, type SiteNode } from "./site";
+import { IN_SYNC } from "./site";
+import type { Condition, SiteNode } from "./site_types";
 
 /** An object that the user can select. */
 export interface Item extends Condition {

@@ -1,43 +1,11 @@
 /** The nodes and links of all topologies, with their hosts, neighbors and faults. */
 
 import { computed } from "@preact/signals";
-import type { Schemas } from "../api/client";
 import { compareNames } from "../format";
 import { faults } from "../state/health";
 import { hosts, networkMap } from "../state/inventory";
 import { placeFaults } from "./faults";
-
-export type Fault = Schemas["HealthView"];
-
-/** The sync status of an object, and the faults that affect the object. */
-export interface Condition {
-  status: string;
-  reason: string;
-  faults: Fault[];
-}
-
-export type SiteHost = Condition & { name: string };
-
-/** `id` has the form "TOPOLOGY/NAME". */
-export type SiteNode = Schemas["MapNode"] & Condition & { id: string };
-
-export type SiteLink = Omit<Schemas["MapLink"], "a" | "b"> &
-  Condition & { id: string; a: SiteNode; b: SiteNode };
-
-/** A link, as seen from the node `near`. */
-export interface Cable {
-  link: SiteLink;
-  near: SiteNode;
-  far: SiteNode;
-}
-
-export interface Site {
-  hosts: Map<string, SiteHost>;
-  nodes: Map<string, SiteNode>;
-  links: SiteLink[];
-  cables: Map<SiteNode, Cable[]>;
-  onHost: Map<string, SiteNode[]>;
-}
+import type { Site, SiteLink, SiteNode } from "./site_types";
 
 export const IN_SYNC = "in-sync";
 

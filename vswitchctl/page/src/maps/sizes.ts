@@ -66,6 +66,10 @@ export interface SizedCard extends Size {
   chipBox: (index: number) => Box;
 }
 
+function chipTextWidth({ name, note }: Card["chips"][number]): number {
+  return labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0);
+}
+
 export function sizeCard(card: Card, hasDots: boolean): SizedCard {
   const { chips, details = [] } = card;
   const textWidth = Math.max(
@@ -74,28 +78,22 @@ export function sizeCard(card: Card, hasDots: boolean): SizedCard {
   );
   const gap = hasDots ? 3 : 6;
   const height = hasDots ? DOT_SIZE : CHIP_HEIGHT;
-  const width = hasDots
-    ? DOT_SIZE
-    : CHIP_INDENT +
-      8 +
-      Math.max(
-        0,
-        ...chips.map(
-          ({ name, note }) => labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0),
-        ),
-      );
+  const width = hasDots ? DOT_SIZE : CHIP_INDENT + 8 + Math.max(0, ...chips.map(chipTextWidth));
   // The chips form a block that is wider than high, except for the named chips on a phone.
-  const aspect = hasDots ? 2.1 : isPhone.peek() ? 0.4 : 5;
+  const aspectWithNames = isPhone.peek() ? 0.4 : 5;
+  const aspect = hasDots ? 2.1 : aspectWithNames;
   const balancedColumns = Math.round(Math.sqrt((aspect * chips.length * (height + gap)) / (width + gap)));
   const columns = Math.max(1, balancedColumns, Math.floor((textWidth + gap) / (width + gap)));
   const innerWidth = Math.max(textWidth, columns * (width + gap) - gap);
   const step = hasDots ? width + gap : (innerWidth + gap) / columns;
   const top = TITLE_HEIGHT + details.length * DETAIL_HEIGHT + 6;
+  const rows = Math.ceil(chips.length / columns);
+  const chipsHeight = rows ? rows * (height + gap) - gap + CARD_PADDING : 0;
   return {
     card,
     hasDots,
     width: innerWidth + 2 * CARD_PADDING,
-    height: top + (chips.length && Math.ceil(chips.length / columns) * (height + gap) - gap + CARD_PADDING),
+    height: top + chipsHeight,
     chipBox: (index) => ({
       x: CARD_PADDING + (index % columns) * step,
       y: top + Math.floor(index / columns) * (height + gap),

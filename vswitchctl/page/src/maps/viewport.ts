@@ -121,11 +121,16 @@ export class Viewport {
     let next = current === this.svg ? this.svg.querySelector<SVGElement>(".map-card") : null;
     let shortest = Infinity;
     for (const element of current === this.svg ? [] : this.svg.querySelectorAll<SVGElement>("[data-id]")) {
-      const [from, to] = [cornerOf(current), cornerOf(element)];
-      const [x, y] = [to.x - from.x, to.y - from.y];
+      const from = cornerOf(current);
+      const to = cornerOf(element);
+      const x = to.x - from.x;
+      const y = to.y - from.y;
       const ahead = x * direction.x + y * direction.y;
       const distance = ahead + 2 * Math.abs(x * direction.y + y * direction.x);
-      if (ahead > 1 && distance < shortest) [next, shortest] = [element, distance];
+      if (ahead > 1 && distance < shortest) {
+        next = element;
+        shortest = distance;
+      }
     }
     if (!next) return;
     next.focus({ preventScroll: true });

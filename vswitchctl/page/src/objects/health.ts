@@ -56,15 +56,11 @@ export function summarize(checks: HealthCheck[], risks: HealthCheck[] = []): Obj
   const calmState = ["unchecked", "ok", "inactive"].find((state) =>
     checks.some(({ health }) => health === state),
   );
-  const state =
-    worstHealth(checks) ||
-    (risks.length
-      ? "at risk"
-      : isKnown
-        ? (calmState ?? "no fault")
-        : healthState.value === "failed"
-          ? "unknown"
-          : "");
+  let state: string = worstHealth(checks);
+  if (state) return { state, checks, risks };
+  if (risks.length) state = "at risk";
+  else if (isKnown) state = calmState ?? "no fault";
+  else if (healthState.value === "failed") state = "unknown";
   return { state, checks, risks };
 }
 
@@ -132,11 +128,10 @@ export function healthOfHost(name: string): ObjectHealth {
   const ownChecks = checks.filter((check) => affectsWholeHost(check) || ownFaults.includes(check));
   const isDown = worstHealth(checks.filter(affectsWholeHost)) === "down";
   const isReachable = hosts.data.value?.some((host) => host.name === name && host.reachable);
-  return {
-    state: isDown ? "down" : isReachable ? summarizeComposite(ownChecks).state : "unknown",
-    checks,
-    risks: [],
-  };
+  let state = "unknown";
+  if (isDown) state = "down";
+  else if (isReachable) state = summarizeComposite(ownChecks).state;
+  return { state, checks, risks: [] };
 }
 
 /** Return the health of a network or a router. A network includes the uplinks that carry it. */

@@ -48,10 +48,11 @@ export function objectOf({ topology, entity }: { topology: string; entity: strin
   const endpoint = section === "links" && name.split("--").find((end) => end.includes(":"));
   if (endpoint) return objectOf({ topology, entity: `interfaces/${endpoint}` });
   const kind = ENTITY_KINDS[section];
+  if (!kind) return undefined;
+  if (kind === "portgroup") return { kind, topology, name };
   // An entity can be a part of an object, such as the DHCP service "networks/web/br0" or the rule "acls/web/3".
-  return (
-    kind && { kind, topology, name: kind === "portgroup" ? name : name.split(kind === "node" ? ":" : "/")[0] }
-  );
+  const separator = kind === "node" ? ":" : "/";
+  return { kind, topology, name: name.split(separator)[0] };
 }
 
 /** Return the ID of the node that an entity belongs to, or "". */
@@ -130,13 +131,9 @@ export function ratesOfInterfaces(members: Schemas["InterfaceView"][]): Rates | 
 
 function currentRates(links: { topology: string; name: string }[]): Rates | undefined {
   const sample = portRates.data.value && rateHistory.value.at(-1); // Reading the resource keeps it polling.
-  return (
-    sample &&
-    sumRates(
-      links.map(({ topology, name }) => `${topology}/links/${name}`),
-      sample,
-    )
-  );
+  if (!sample) return undefined;
+  const linkIds = links.map(({ topology, name }) => `${topology}/links/${name}`);
+  return sumRates(linkIds, sample);
 }
 
 export function sumRates(links: string[], sample: RateSample): Rates | undefined {

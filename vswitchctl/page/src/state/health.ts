@@ -174,8 +174,8 @@ let statusTime = -Infinity;
 
 async function readStatusIfDue(): Promise<void> {
   const hasProblem = problems.value.length > 0 || statusError.value;
-  const interval =
-    STATUS_INTERVALS_MS[!isStatusCurrent.value ? "changed" : hasProblem ? "unhealthy" : "healthy"];
+  let interval = hasProblem ? STATUS_INTERVALS_MS.unhealthy : STATUS_INTERVALS_MS.healthy;
+  if (!isStatusCurrent.value) interval = STATUS_INTERVALS_MS.changed;
   if (performance.now() - statusTime < interval) return;
   statusTime = Infinity; // No further request is due until this request has ended.
   statusError.value = isTenant.value ? "" : await readStatus().then(() => "", messageOf);

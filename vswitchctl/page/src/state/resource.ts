@@ -81,7 +81,8 @@ export class Resource<Data> {
     clearTimeout(noticeTimer);
     this.isLate.value = false;
     this.#isReading = false;
-    const pause = this.#isOutdated ? 0 : this.error.peek() ? RETRY_INTERVAL_MS : this.interval;
+    const interval = this.error.peek() ? RETRY_INTERVAL_MS : this.interval;
+    const pause = this.#isOutdated ? 0 : interval;
     this.#timer = setTimeout(() => this.reload(), pause);
   }
 

@@ -6,7 +6,8 @@ import { networkMap, networks } from "./inventory";
 
 /** The OKLCH hues of the first tenants. Further tenants get hues from the same range. */
 const HUES = [255, 315, 175, 95, 220, 135, 285];
-const [MIN_HUE, MAX_HUE] = [90, 325];
+const MIN_HUE = 90;
+const MAX_HUE = 325;
 const GOLDEN_RATIO = 0.618034;
 
 export const tenantNames = computed(() => {

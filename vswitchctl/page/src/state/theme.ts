@@ -9,9 +9,10 @@ const prefersDark = signal(darkPreference.matches);
 const chosenTheme = signal(localStorage.getItem(THEME_ITEM));
 darkPreference.addEventListener("change", (event) => (prefersDark.value = event.matches));
 
-export const theme = computed(() =>
-  (chosenTheme.value ? chosenTheme.value === "dark" : prefersDark.value) ? "dark" : "light",
-);
+export const theme = computed(() => {
+  const isDark = chosenTheme.value ? chosenTheme.value === "dark" : prefersDark.value;
+  return isDark ? "dark" : "light";
+});
 
 effect(() => {
   document.documentElement.dataset.theme = theme.value;

@@ -32,7 +32,8 @@ function translatedHeaders({ packet, stages }: Schemas["Way"], port: string) {
   const address = (side: string) => new RegExp(`\\b(?:nw|ip|ipv6)_${side}=([^,]+)`).exec(packet)?.[1] ?? "";
   const headers = { source: address("src"), destination: address("dst"), port };
   for (const stage of stages.filter(({ after }) => after)) {
-    const [[before], [after, newPort]] = [stage.before.split(":"), stage.after.split(":")];
+    const [before] = stage.before.split(":");
+    const [after, newPort] = stage.after.split(":");
     if (before === headers.source) headers.source = after;
     else Object.assign(headers, { destination: after, port: newPort ?? headers.port });
   }

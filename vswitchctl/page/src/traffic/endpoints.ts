@@ -1,7 +1,8 @@
 /** Turns the names and IP addresses that a user enters into the interfaces between which a packet is traced. */
 
 import { api, body, type Schemas } from "../api/client";
-import { nodeOf, site, type SiteNode } from "../maps/site";
+import { nodeOf, site } from "../maps/site";
+import type { SiteNode } from "../maps/site_types";
 
 /** A packet from an external address is traced from at most this many uplinks. */
 const MAX_TRIED_UPLINKS = 64;

@@ -24,8 +24,11 @@ export function isDenied({ verdict }: Observation): boolean {
  */
 function deciding(observations: Observation[]): Observation {
   const passesSource = (seen: Observation) => seen.verdict === "allowed" && seen.direction !== "in";
-  const weight = (seen: Observation) =>
-    isDenied(seen) ? 3 : seen.verdict === "audited" ? 2 : Number(seen.rule > 0);
+  function weight(seen: Observation): number {
+    if (isDenied(seen)) return 3;
+    if (seen.verdict === "audited") return 2;
+    return seen.rule > 0 ? 1 : 0;
+  }
   return observations.sort(
     (a, b) => Number(passesSource(a)) - Number(passesSource(b)) || b.time - a.time || weight(b) - weight(a),
   )[0];

@@ -8,9 +8,14 @@ import { Matrix } from "./matrix";
 import { Path } from "./path";
 import "./traffic.css";
 
-export function TrafficView() {
+function chooseContent() {
   const { view, parts } = route.value;
-  const Content = view === "path" || isTenant.value ? Path : parts[0] === "matrix" ? Matrix : LiveTraffic;
+  if (view === "path" || isTenant.value) return Path;
+  return parts[0] === "matrix" ? Matrix : LiveTraffic;
+}
+
+export function TrafficView() {
+  const Content = chooseContent();
   const tabs = [
     { title: "Live", href: href(["traffic"]), isCurrent: Content === LiveTraffic },
     { title: "Path", href: href(["path"]), isCurrent: Content === Path },

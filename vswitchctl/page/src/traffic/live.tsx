@@ -51,6 +51,11 @@ function verdictOf(row: TrafficRow): string {
     : row.verdict;
 }
 
+function toneOf(row: TrafficRow) {
+  if (isDenied(row)) return "bad";
+  return verdictOf(row) === "allowed" ? "ok" : "info";
+}
+
 /** Check whether a drop involves no endpoint. Every LAN has such drops, for example of foreign broadcasts. */
 function isBackground(row: TrafficRow): boolean {
   return row.verdict === "dropped" && !row.source && !row.to;
@@ -97,11 +102,7 @@ const COLUMNS: Column<TrafficRow>[] = [
     title: "Verdict",
     width: 0.9,
     value: verdictOf,
-    render: (row) => (
-      <Badge tone={isDenied(row) ? "bad" : verdictOf(row) === "allowed" ? "ok" : "info"}>
-        {verdictOf(row)}
-      </Badge>
-    ),
+    render: (row) => <Badge tone={toneOf(row)}>{verdictOf(row)}</Badge>,
   },
   {
     title: "Rule",

@@ -24,7 +24,8 @@ export function Matrix() {
   const { query } = route.value;
   const byTopology = Map.groupBy(site.value.nodes.values(), (node) => node.topology);
   const topologies = [...byTopology.keys()].sort(compareNames);
-  const [topology, within] = [query.get("topology") ?? topologies.at(0), query.get("within") ?? ""];
+  const topology = query.get("topology") ?? topologies.at(0);
+  const within = query.get("within") ?? "";
   const nodes = (byTopology.get(topology ?? "") ?? []).filter((node) => node.interfaces.length);
   const { data, error } = useQuery(
     async (signal) =>
@@ -69,21 +70,19 @@ export function Matrix() {
         <span class="reach none">{SYMBOLS.none} no traffic</span>
         <span class="soft">· not connected</span>
       </div>
-      {error ? (
-        <Notice tone="bad">{error}</Notice>
-      ) : !data ? (
-        <Loading />
-      ) : data.groups.length ? (
-        <Grid key={`${data.topology} ${data.groups.length}`} matrix={data} />
-      ) : (
-        <Empty>The topology has no endpoints.</Empty>
-      )}
+      {error ? <Notice tone="bad">{error}</Notice> : <LoadedGrid matrix={data} />}
       <p class="path-hint soft">
         The matrix shows what the topology allows. To check the installed flows and the faults, select a cell
         and trace its path.
       </p>
     </>
   );
+}
+
+function LoadedGrid({ matrix }: { matrix: Reachability | undefined }) {
+  if (!matrix) return <Loading />;
+  if (!matrix.groups.length) return <Empty>The topology has no endpoints.</Empty>;
+  return <Grid key={`${matrix.topology} ${matrix.groups.length}`} matrix={matrix} />;
 }
 
 const WAYS = {
@@ -154,7 +153,9 @@ function Grid({ matrix }: { matrix: Reachability }) {
       );
     const verdicts = verdictsOf(matrix, cell);
     const allowed = verdicts.filter(({ reaches }) => reaches);
-    const extent = !allowed.length ? "none" : allowed.length === verdicts.length ? "all" : "some";
+    let extent: keyof typeof SYMBOLS = "some";
+    if (!allowed.length) extent = "none";
+    else if (allowed.length === verdicts.length) extent = "all";
     const text = {
       all: "all traffic",
       none: "no traffic",

@@ -55,6 +55,26 @@ export function Path() {
   const generation = data?.generations.get(data.trace.topology) ?? 0;
   const blocked = trace && blockedInTrace(trace, query);
 
+  function renderVerdict() {
+    if (!isComplete) {
+      return (
+        <p class="path-hint soft">
+          Enter a source and a destination, or select two endpoints on the map. No packet is sent.
+        </p>
+      );
+    }
+    if (trace) {
+      const { fault } = trace.back ?? trace.forth;
+      return (
+        <p class={`verdict ${trace.delivered ? "" : "bad"} ${fault ? "fault" : ""}`}>
+          {withoutFolders(trace.sentence)}
+        </p>
+      );
+    }
+    if (error && !isLoading) return <p class="verdict bad fault">{error}</p>;
+    return <Loading />;
+  }
+
   function pick(id: string) {
     const node = site.value.nodes.get(id.replace(/^node\//, ""));
     if (node && isEndpoint(node)) showPath({ ...query, [query.from ? "to" : "from"]: node.id });
@@ -67,21 +87,7 @@ export function Path() {
         onSubmit={(next) => (JSON.stringify(next) === key ? reload() : showPath(next))}
       />
       <div class="path-verdict" aria-live="polite" aria-busy={isLoading}>
-        {!isComplete ? (
-          <p class="path-hint soft">
-            Enter a source and a destination, or select two endpoints on the map. No packet is sent.
-          </p>
-        ) : trace ? (
-          <p
-            class={`verdict ${trace.delivered ? "" : "bad"} ${(trace.back ?? trace.forth).fault ? "fault" : ""}`}
-          >
-            {withoutFolders(trace.sentence)}
-          </p>
-        ) : error && !isLoading ? (
-          <p class="verdict bad fault">{error}</p>
-        ) : (
-          <Loading />
-        )}
+        {renderVerdict()}
         {blocked && (
           <AllowButton topology={trace.topology} generation={generation} packet={blocked} class="primary" />
         )}

@@ -1,7 +1,8 @@
 /** Finds the nodes and links of the physical map that a traced packet crosses. */
 
 import { nodeId } from "../maps/faults";
-import { nodeOf, type Site, type SiteLink } from "../maps/site";
+import { nodeOf } from "../maps/site";
+import type { Site, SiteLink } from "../maps/site_types";
 import type { Trace } from "./endpoints";
 
 /** A trace lists only Open vSwitch bridges. A packet can cross nodes of these kinds between two bridges. */

@@ -18,7 +18,8 @@ type Row = Schemas["Assertion"] & {
 function describeSide(side: Schemas["Selector"]): string {
   const [key, name] = Object.entries(side).find(([, value]) => value) ?? [];
   if (!key) return "anything";
-  return key === "outside" ? "the outside" : key === "cidr" ? String(name) : `${key} ${name}`;
+  if (key === "outside") return "the outside";
+  return key === "cidr" ? String(name) : `${key} ${name}`;
 }
 
 const describeService = ({ protocol = "any", ports = [] }: Schemas["Service"]) =>

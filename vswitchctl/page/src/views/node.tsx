@@ -35,9 +35,14 @@ import { NAT_COLUMNS } from "./routers";
 import { RulesCard } from "./rules";
 import { latestMigrations, MIGRATION_COLUMNS } from "./vms";
 
+function linkState(nic: Schemas["NicView"]): string {
+  if (!nic.device) return "inactive";
+  return nic.link_up ? "up" : "down";
+}
+
 const NIC_COLUMNS: Column<Schemas["NicView"]>[] = [
   { title: "MAC address", value: (nic) => nic.mac, width: 1.6 },
-  stateColumn("Link", (nic) => (!nic.device ? "inactive" : nic.link_up ? "up" : "down")),
+  stateColumn("Link", linkState),
   { title: "Device", value: (nic) => nic.device },
   { title: "Model", value: (nic) => nic.model },
   { title: "Source", value: (nic) => `${nic.type} ${nic.source}`, width: 1.4 },
