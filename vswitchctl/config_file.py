@@ -86,11 +86,12 @@ def save(settings: Mapping[str, str], environment: MutableMapping[str, str]) -> 
     if file is None or not changed:
         return
     file = file.resolve()
-    lines = [
-        line
-        for line in (file.read_text(encoding="utf-8-sig").splitlines() if file.exists() else ())
-        if not (match := _LINE.fullmatch(line.strip())) or _setting_name(match) not in changed
-    ]
+    old_lines = file.read_text(encoding="utf-8-sig").splitlines() if file.exists() else []
+    lines = []
+    for line in old_lines:
+        match = _LINE.fullmatch(line.strip())
+        if match is None or _setting_name(match) not in changed:
+            lines.append(line)
     lines += [f"{name} = {value}" for name, value in changed.items()]
     if not file.parent.exists():
         file.parent.mkdir(parents=True)

@@ -66,9 +66,10 @@ def load_hooks(hooks_class: type[EngineHooks]) -> Mapping[str, EngineHooks]:
     To avoid a circular import, do not call this while the module of `hooks_class` is being imported.
     """
     if hooks_class not in _loaded_hooks:
-        _loaded_hooks[hooks_class] = {
-            feature.name: hooks
-            for feature in list_features()
-            if (hooks := feature.load_hooks(hooks_class)) is not None
-        }
+        hooks_by_feature = {}
+        for feature in list_features():
+            hooks = feature.load_hooks(hooks_class)
+            if hooks is not None:
+                hooks_by_feature[feature.name] = hooks
+        _loaded_hooks[hooks_class] = hooks_by_feature
     return _loaded_hooks[hooks_class]

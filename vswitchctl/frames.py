@@ -19,8 +19,9 @@ _BROADCAST = b"\xff" * 6
 _ETH_TYPE_RARP = 0x8035
 
 _HOP_LIMIT = 64
+"""The default hop limit (RFC 1700)."""
 _ND_HOP_LIMIT = 255
-"""The default hop limit is 64 (RFC 1700). Neighbour discovery requires 255 (RFC 4861)."""
+"""The hop limit that neighbour discovery requires (RFC 4861)."""
 
 _DONT_FRAGMENT = 2
 
@@ -28,12 +29,13 @@ _INTERNETWORK_CONTROL = 0xC0
 """The IPv4 type of service (ToS) value for ICMP error messages (RFC 1812 section 4.3.2.5)."""
 
 _ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
+"""The IPv6 all-nodes multicast address (RFC 4291 section 2.7.1)."""
 _SOLICITED_NODE_PREFIX = bytes.fromhex("ff0200000000000000000001ff")
-"""The IPv6 all-nodes multicast address and solicited-node prefix (RFC 4291 section 2.7.1)."""
+"""The prefix of the IPv6 solicited-node multicast addresses (RFC 4291 section 2.7.1)."""
 
+# The flags of an IPv6 neighbour advertisement (RFC 4861 section 4.4).
 _ROUTER_FLAG = 4
 _OVERRIDE_FLAG = 1
-"""The Router and Override flags of an IPv6 neighbour advertisement (RFC 4861 section 4.4)."""
 
 
 class Station(NamedTuple):
@@ -48,7 +50,8 @@ def ethernet_frame(
 ) -> bytes:
     """Return a frame without padding. The frame has a VLAN tag if `vid` is given."""
     if vid is not None:
-        ethertype, payload = ETH_TYPE_8021Q, _serialize(vlan.vlan(vid=vid, ethertype=ethertype), payload)
+        payload = _serialize(vlan.vlan(vid=vid, ethertype=ethertype), payload)
+        ethertype = ETH_TYPE_8021Q
     header = ethernet.ethernet(destination.hex(":"), source.hex(":"), ethertype)
     return bytes(header.serialize(bytearray(), None)) + payload
 

@@ -78,14 +78,16 @@ def _ovs_remote(data: dict[str, Any]) -> str:
     """
     private = Path(data["run_dir"]) / "ovs" / "db.sock"
     system = Path(data["system_ovs_rundir"]) / "db.sock"
-    return f"{UNIX}{system if not answers(private) and answers(system) else private}"
+    if not answers(private) and answers(system):
+        return f"{UNIX}{system}"
+    return f"{UNIX}{private}"
 
 
 def _ovs_rundir(data: dict[str, Any]) -> Path:
     remote = str(data["ovs_remote"])
-    return (
-        Path(remote.removeprefix(UNIX)).parent if remote.startswith(UNIX) else Path(data["system_ovs_rundir"])
-    )
+    if remote.startswith(UNIX):
+        return Path(remote.removeprefix(UNIX)).parent
+    return Path(data["system_ovs_rundir"])
 
 
 def _pki_dir(data: dict[str, Any]) -> Path:
@@ -423,7 +425,9 @@ class Settings(BaseModel):
         # A name that the user has set must not become a default merely because the daemon has saved it.
         if given.get("host", socket.gethostname()) != socket.gethostname():
             chosen["host"] = other.host
-        return type(self)(**{**chosen, **{name: getattr(self, name) for name in self.model_fields_set}})
+        for name in self.model_fields_set:
+            chosen[name] = getattr(self, name)
+        return type(self)(**chosen)
 
     def make_directories(self) -> None:
         """Create the run directory and the state directory with mode 0700.

@@ -87,9 +87,8 @@ ROUTE_MODULES = (
 `traffic` and `verify` must come before `topologies`, because a route of `topologies` matches their paths.
 """
 
-ROUTES: tuple[BaseRoute, ...] = tuple(
-    route for router in (*(noun.router for noun in ROUTE_MODULES), metrics.scrape) for route in router.routes
-)
+_ROUTERS = (*(module.router for module in ROUTE_MODULES), metrics.scrape)
+ROUTES: tuple[BaseRoute, ...] = tuple(route for router in _ROUTERS for route in router.routes)
 """All routes of the API.
 
 The routes hold no application state, so several FastAPI applications can share them.

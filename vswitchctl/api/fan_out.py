@@ -235,13 +235,14 @@ def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[st
     if own in user_errors and own not in not_found_hosts:
         raise user_errors[own]
     if len(errors) == len(parts):
-        specific_error = next(
-            (error for host, error in user_errors.items() if host not in not_found_hosts), None
-        )
-        if specific_error is not None or own not in not_found_hosts or len(not_found_hosts) == len(parts):
-            raise specific_error or errors[own]
+        for host, error in user_errors.items():
+            if host not in not_found_hosts:
+                raise error
+        if own not in not_found_hosts or len(not_found_hosts) == len(parts):
+            raise errors[own]
     replies = {host: part for host, part in sorted(parts.items()) if not isinstance(part, VswitchctlError)}
-    return replies, {host: error.message for host, error in errors.items() if host not in not_found_hosts}
+    messages = {host: error.message for host, error in errors.items() if host not in not_found_hosts}
+    return replies, messages
 
 
 def summed(views: list[V]) -> list[V]:
@@ -265,12 +266,12 @@ def unreachable(missing: Mapping[str, str], request: Request) -> dict[str, str]:
     """
     if not missing:
         return {}
-    entries = (
-        _quote_header_string(host)
-        if caller_of(request).tenant is not None
-        else f"{_quote_header_string(host)};reason={_quote_header_string(reason)}"
-        for host, reason in missing.items()
-    )
+    entries = []
+    for host, reason in missing.items():
+        entry = _quote_header_string(host)
+        if caller_of(request).tenant is None:
+            entry += f";reason={_quote_header_string(reason)}"
+        entries.append(entry)
     return {UNREACHABLE_HOSTS_HEADER: ", ".join(entries)}
 
 

@@ -103,15 +103,15 @@ class _FlowFanOut:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
         if self._after is None:
-            return self._peers.ask_all(self._asked("", self._query.limit), hosts)
+            return self._peers.ask_all(self._request_for("", self._query.limit), hosts)
         cursor_host = self._after.host
         later_hosts = {host for host in hosts if host > self._after.host}
-        replies = dict(self._peers.ask_all(self._asked("", self._query.limit), later_hosts))
+        replies = dict(self._peers.ask_all(self._request_for("", self._query.limit), later_hosts))
         if cursor_host in hosts:
-            replies |= self._peers.ask_all(self._asked(cursor_host, self._query.limit), [cursor_host])
+            replies |= self._peers.ask_all(self._request_for(cursor_host, self._query.limit), [cursor_host])
         return replies
 
-    def _asked(self, host: str, limit: int | None) -> PeerRequest:
+    def _request_for(self, host: str, limit: int | None) -> PeerRequest:
         """Build the request for a host's flows. Add the pagination cursor if it points to that host."""
         extra_parameters = [("limit", str(limit))] if limit is not None else []
         if self._after is not None and self._after.host == host:
@@ -120,17 +120,16 @@ class _FlowFanOut:
 
     def _read_local_flows(self, limit: int | None) -> Flows:
         """Return up to `limit` flows of the local host."""
-        starts_locally = self._after is not None and self._after.host == self._peers.host
-        query = replace(
-            self._query, limit=limit, after=self._after.place if starts_locally and self._after else None
-        )
+        place = None
+        if self._after is not None and self._after.host == self._peers.host:
+            place = self._after.place
+        query = replace(self._query, limit=limit, after=place)
         if not self._paged or limit is None:
             return Flows(self._flows(query))
         views = list(self._flows(replace(query, limit=limit + 1)))
         has_more = len(views) > limit
-        return Flows(
-            iter(views[:limit]), cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
-        )
+        cursor = cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
+        return Flows(iter(views[:limit]), cursor)
 
     def _fill_page(self, there: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
         """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
@@ -157,7 +156,7 @@ class _FlowFanOut:
             part = self._read_local_flows(limit)
         else:
             try:
-                part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])
+                part = _flows(self._peers.ask_all(self._request_for(host, limit), [host])[host])
             except RetryableError:
                 # The host is unreachable, so return a short page. The request for the next page tries again.
                 return [], cursor_of(host, None)

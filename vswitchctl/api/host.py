@@ -169,10 +169,10 @@ class Host:
             findings = (*findings, *protection_findings(self.protections.views()))
             findings = (*findings, *self.vms.findings(reload_vms=reload_vms))
             detections = [detect() for detect in self.fault_detectors]
-            return (
-                *findings,
-                *(finding for detection in detections for finding in detection.findings(findings)),
-            )
+            fault_findings: list[FindingView] = []
+            for detection in detections:
+                fault_findings += detection.findings(findings)
+            return (*findings, *fault_findings)
         except RetryableError as error:
             # Only log this error, because `findings` already describes the underlying problem.
             LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)

@@ -30,8 +30,15 @@ FORWARDED_REQUEST_HEADERS = ("accept", "accept-encoding", "content-type", "if-no
 """The request headers that the proxy forwards to the other host."""
 
 FORWARDED_REPLY_HEADERS = (
-    *("content-type", "content-encoding", "cache-control", "etag", "last-modified", "link", "vary"),
-    *("retry-after", "allow"),
+    "content-type",
+    "content-encoding",
+    "cache-control",
+    "etag",
+    "last-modified",
+    "link",
+    "vary",
+    "retry-after",
+    "allow",
 )
 """The headers that the proxy copies from the other host's reply."""
 
@@ -97,9 +104,14 @@ class Relay:
             **_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
         }
         peer_request = PeerRequest(
-            request.url.path, query, request.method, headers, await request.body(),
-            "" if caller.tenant is None else str(caller.tenant), PEER_REPLY_TIMEOUT + waits(query),
-        )  # fmt: skip
+            request.url.path,
+            query,
+            request.method,
+            headers,
+            await request.body(),
+            tenant="" if caller.tenant is None else str(caller.tenant),
+            seconds=PEER_REPLY_TIMEOUT + waits(query),
+        )
         waiting = request.scope["app"].state.waiting
         response = await in_thread(waiting, partial(self._peers.open, host, peer_request))
 

@@ -121,10 +121,9 @@ def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any],
         setattr(endpoint, FOR_TENANTS, _takes_tenant(signature))
         return endpoint, {}
     item = {"$ref": f"#/components/schemas/{view.__name__}"}
-    headers = {
-        "Link": LINK_HEADER_SCHEMA,
-        **({UNREACHABLE_HOSTS_HEADER: UNREACHABLE_HEADER_SCHEMA} if issubclass(view, OnHost) else {}),
-    }
+    headers = {"Link": LINK_HEADER_SCHEMA}
+    if issubclass(view, OnHost):
+        headers[UNREACHABLE_HOSTS_HEADER] = UNREACHABLE_HEADER_SCHEMA
     ok = {"description": "The requested list.", "headers": headers, "content": {NDJSON: {"schema": item}}}
     route_options = {"response_model": tuple[view, ...], "responses": {200: ok}}  # type: ignore[valid-type]
     return _wrap_list_handler(path, endpoint, signature, view), route_options
@@ -228,11 +227,9 @@ def _filters(view: type[View]) -> list[str]:
 
     For example, `?tenant=` is available if the objects or their nested objects have a `tenant` field.
     """
-    nested_fields = [
-        field_name
-        for nested_type in _nested_view_types(view).values()
-        for field_name in nested_type.model_fields
-    ]
+    nested_fields: set[str] = set()
+    for nested_type in _nested_view_types(view).values():
+        nested_fields.update(nested_type.model_fields)
     return [name for name in FILTERS if name in view.model_fields or name in nested_fields]
 
 
@@ -256,14 +253,13 @@ def _matches_filter(one: View, name: str, value: str) -> bool:
     """
     if name in type(one).model_fields:
         field_value = getattr(one, name)
-        return value == field_value or (
-            name == "tenant" and value == f"{getattr(one, 'topology', '')}/{field_value}"
-        )
-    return any(
-        _matches_filter(nested, name, value)
-        for field in _nested_view_types(type(one))
-        for nested in getattr(one, field)
-    )
+        if value == field_value:
+            return True
+        return name == "tenant" and value == f"{getattr(one, 'topology', '')}/{field_value}"
+    for field in _nested_view_types(type(one)):
+        if any(_matches_filter(nested, name, value) for nested in getattr(one, field)):
+            return True
+    return False
 
 
 def _list_parameters(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
@@ -326,7 +322,8 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
         after = tuple(map(_sort_key, values))
         equal_indexes = [number for number, item in enumerate(ordered) if key(item) == after]
         later_indexes = (number for number, item in enumerate(ordered) if key(item) > after)
-        first = (equal_indexes[returned_count:] or [next(later_indexes, len(ordered))])[0]
+        unsent_indexes = equal_indexes[returned_count:]
+        first = unsent_indexes[0] if unsent_indexes else next(later_indexes, len(ordered))
     last = len(ordered) if page.limit is None else first + page.limit
     items = ordered[first:last]
     if last >= len(ordered):
@@ -378,9 +375,10 @@ def next_link(request: Request, cursor: str) -> dict[str, str]:
 def wants_lines(request: Request) -> bool:
     """Return whether the Accept header prefers NDJSON to JSON (RFC 9110 section 12.5.1)."""
     accept = request.headers.get("accept", "")
-    return NDJSON in accept and _quality(accept, NDJSON) > max(
-        _quality(accept, "application/json"), _quality(accept, "*/*") / 2
-    )
+    if NDJSON not in accept:
+        return False
+    json_quality = max(_quality(accept, "application/json"), _quality(accept, "*/*") / 2)
+    return _quality(accept, NDJSON) > json_quality
 
 
 def _quality(accept: str, media_type: str) -> float:

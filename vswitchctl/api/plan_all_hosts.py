@@ -42,13 +42,13 @@ def planned(
         host: _plan_from_reply(host, reply, local_plan) for host, reply in replies.results().items()
     }
     stored_hosts = peers.registered()
-    split = describe_split_brain(
-        {
-            host: (part.database, stored_hosts[host].address)
-            for host, part in {peers.host: local_plan, **peer_plans}.items()
-            if host in stored_hosts
-        }
-    )
+    all_plans = {peers.host: local_plan, **peer_plans}
+    databases = {
+        host: (plan.database, stored_hosts[host].address)
+        for host, plan in all_plans.items()
+        if host in stored_hosts
+    }
+    split = describe_split_brain(databases)
     if split:
         local_plan = local_plan.model_copy(
             update={"warnings": (f"{split}; {SPLIT_REMEDY}", *local_plan.warnings)}

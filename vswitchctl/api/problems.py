@@ -198,7 +198,11 @@ def _allowed_methods(request: Request) -> list[str]:
         if route.path_regex.match(request.url.path)
     ]
     longest = max((length for length, _ in matches), default=0)
-    return sorted({method for length, methods in matches if length == longest for method in methods})
+    allowed: set[str] = set()
+    for length, methods in matches:
+        if length == longest:
+            allowed.update(methods)
+    return sorted(allowed)
 
 
 def _literal_length(path: str) -> int:

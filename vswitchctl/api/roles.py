@@ -100,6 +100,7 @@ class Calls:
 
     def find(self, method: str, path: str) -> Call | None:
         """Return the API route for an HTTP method and path, or None if no route matches."""
-        return next(
-            (call for pattern, call in self._calls if call.method == method and pattern.match(path)), None
-        )
+        for pattern, call in self._calls:
+            if call.method == method and pattern.match(path):
+                return call
+        return None

@@ -136,7 +136,9 @@ def _fields_at(annotation: Any, place: Place) -> set[str]:
     """
     models = [_field_types(model) for model in _models_in(annotation)]
     for step in map(str, place):
-        inner = [_field_types(model) for types in models for model in _models_in(types.get(step))]
+        inner: list[dict[str, Any]] = []
+        for types in models:
+            inner += [_field_types(model) for model in _models_in(types.get(step))]
         of_kind = [types for types in models if step in get_args(types.get("kind"))]
         models = inner or of_kind or models
     return {name for types in models for name in types}

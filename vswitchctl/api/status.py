@@ -157,7 +157,8 @@ def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> It
         except VswitchctlError as error:
             yield silent_host(host, error)
         else:
-            yield from () if scope.is_background else views
+            if not scope.is_background:
+                yield from views
 
 
 def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[FindingView]:
@@ -173,7 +174,8 @@ def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[
     if host.name in hosts:
         findings += located(host.doctor(reload_vms=not scope.is_background), host.name)
     if peer_names:
-        views = [*(own_views(host, known) if host.name in hosts else ()), *read_others(known, host_replies)]
+        views = own_views(host, known) if host.name in hosts else []
+        views += read_others(known, host_replies)
         findings += host_checks.findings(views, asked_at, time.time())
     for peer, reply in doctor_replies.items():
         try:

@@ -36,7 +36,8 @@ def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
             f"endpoint '{text}' exists in several topologies: {', '.join(topologies)}",
             f"write the endpoint as TOPOLOGY/ENDPOINT, for example {topologies[0]}/{text}",
         )
-    return f"{topologies[0]}/{text.removeprefix(f'{topologies[0]}/')}"
+    prefix = f"{topologies[0]}/"
+    return prefix + text.removeprefix(prefix)
 
 
 def _vm_endpoint(known: dict[str, TenantPart], text: str) -> str:
@@ -44,13 +45,12 @@ def _vm_endpoint(known: dict[str, TenantPart], text: str) -> str:
 
     Raise NotFound if no interface matches, and UserError if several interfaces match.
     """
-    endpoints = [
-        f"{topology}/{endpoint}"
-        for topology, owned in known.items()
-        for name in dict.fromkeys((text, text.removeprefix(f"{topology}/")))
-        if "/" in name
-        for endpoint in named_ends(owned.document, name)
-    ]
+    endpoints = []
+    for topology, owned in known.items():
+        spellings = dict.fromkeys((text, text.removeprefix(f"{topology}/")))
+        for name in spellings:
+            if "/" in name:
+                endpoints += [f"{topology}/{endpoint}" for endpoint in named_ends(owned.document, name)]
     if not endpoints:
         raise NotFound(f"unknown endpoint '{text}'")
     if len(endpoints) > 1:

@@ -61,8 +61,23 @@ The shared objects are the bridges and the links between them, which carry the t
 
 ALLOWED_FLOW_FILTERS = frozenset(
     (
-        *("bridge", "table", "topology", "tenant", "network", "port", "entity", "acl", "rule", "cookie"),
-        *("match", "packet", "source", "sort", "limit", "window", "after"),
+        "bridge",
+        "table",
+        "topology",
+        "tenant",
+        "network",
+        "port",
+        "entity",
+        "acl",
+        "rule",
+        "cookie",
+        "match",
+        "packet",
+        "source",
+        "sort",
+        "limit",
+        "window",
+        "after",
     )
 )
 """The query filters that a tenant may use when listing OpenFlow flows.
@@ -209,10 +224,10 @@ class TenantScope:
         for view in self.views(self._host.inventory.list_with_status(router_views, everywhere=everywhere)):
             owned = self._owned_in(view.topology)
             networks = owned.of("networks", view.networks)
-            gateways = tuple(
-                gateway for name in networks for gateway in owned.document.networks[name].gateway
-            )
-            visible = {"networks": networks, "gateways": tuple(map(str, gateways)), "connects": ()}
+            gateways: list[str] = []
+            for name in networks:
+                gateways += map(str, owned.document.networks[name].gateway)
+            visible = {"networks": networks, "gateways": tuple(gateways), "connects": ()}
             routers.append(view.model_copy(update={**visible, **own_nat_fields(view, owned)}))
         return tuple(routers)
 
@@ -252,7 +267,7 @@ class TenantScope:
             views = self._host.flows.flows(replace(query, tenant=str(self._tenant), limit=None))
         except NotFound as error:
             raise NotFound("the query names an object that does not exist for this tenant") from error
-        entities = {f"{name}/{entity}" for name, owned in ownership.items() for entity in owned.entities}
+        entities = _qualified_entities(ownership)
         foreign = _foreign_names(ownership)
         return islice((redact(view, foreign) for view in views if view.entity in entities), query.limit)
 
@@ -338,16 +353,15 @@ class TenantScope:
         The message names none of these objects, except for ACLs that the tenant can already see on its own
         interfaces.
         """
-        shared_acls = {
-            f"{name}/acls/{acl}": acl
-            for name, owned in known.items()
-            for interface in owned.document.endpoints().values()
-            for acl in interface.acls
-            if Section.ACLS.id(acl) not in owned.entities
-        }
-        hit_acls = sorted(
-            {shared_acls[hop.entity] for path in ways for hop in path.hops if hop.entity in shared_acls}
-        )
+        shared_acls = {}
+        for name, owned in known.items():
+            for interface in owned.document.endpoints().values():
+                for acl in interface.acls:
+                    if Section.ACLS.id(acl) not in owned.entities:
+                        shared_acls[f"{name}/acls/{acl}"] = acl
+        hit_acls: set[str] = set()
+        for path in ways:
+            hit_acls.update(shared_acls[hop.entity] for hop in path.hops if hop.entity in shared_acls)
         if not hit_acls:
             return Forbidden(
                 (
@@ -358,8 +372,8 @@ class TenantScope:
             )
         return Forbidden(
             (
-                f"cannot show the trace: the packet passes through ACL '{hit_acls[0]}', which another tenant "
-                "also uses"
+                f"cannot show the trace: the packet passes through ACL '{min(hit_acls)}', which another "
+                "tenant also uses"
             ),
             (
                 "ask the operator of the topology to run the trace. To run such traces yourself, your "
@@ -368,24 +382,28 @@ class TenantScope:
         )
 
     def _may_see_path(self, way: Way, known: dict[str, TenantPart]) -> bool:
-        entities = {f"{name}/{entity}" for name, owned in known.items() for entity in owned.entities}
-        endpoints = {
-            endpoint for owned in known.values() for endpoint in (*owned.ends, *owned.document.nodes)
-        }
-        endpoints |= {service_end(network) for owned in known.values() for network in owned.document.networks}
-        uplinks = {
-            name
-            for topology in known
-            for name, node in self._host.inventory.document(topology).nodes.items()
-            if isinstance(node, Uplink)
-        }
+        entities = _qualified_entities(known)
+        visible_ends: set[str] = set()
+        for topology, owned in known.items():
+            visible_ends.update(owned.ends, owned.document.nodes)
+            visible_ends.update(service_end(network) for network in owned.document.networks)
+            nodes = self._host.inventory.document(topology).nodes
+            visible_ends.update(name for name, node in nodes.items() if isinstance(node, Uplink))
         hops_visible = all(
             not hop.entity
             or hop.entity in entities
             or split_entity(hop.entity).name.startswith(SHARED_ENTITY_PREFIXES)
             for hop in way.hops
         )
-        return hops_visible and endpoints | uplinks >= set(way.reached)
+        return hops_visible and visible_ends.issuperset(way.reached)
+
+
+def _qualified_entities(ownership: Mapping[str, TenantPart]) -> set[str]:
+    """Return the identifiers of the tenant's objects, each preceded by its topology."""
+    entities: set[str] = set()
+    for topology, owned in ownership.items():
+        entities.update(f"{topology}/{entity}" for entity in owned.entities)
+    return entities
 
 
 def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]:
@@ -395,9 +413,11 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
 def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
     """Return whether the tenant owns the object that `view` describes."""
     view_tenant = getattr(view, "tenant", "")
-    return bool(view.owner) and (
-        view_tenant == tenant if view_tenant else view.owner.format_map(vars(view)) in mine.entities
-    )
+    if not view.owner:
+        return False
+    if view_tenant:
+        return view_tenant == tenant
+    return view.owner.format_map(vars(view)) in mine.entities
 
 
 def _without_foreign_names(view: V, mine: TenantPart) -> V:

@@ -114,8 +114,10 @@ class FileParser:
                 last and last[0],
                 lambda topology: standalone_nodes(topology, stored(topology.name)),
             )
-            last = ReadFile(name, text, read), TopologyDocument(topology=read.require(), sources=read.sources)
-        file, document = last
+            file = ReadFile(name, text, read)
+            document = TopologyDocument(topology=read.require(), sources=read.sources)
+        else:
+            file, document = last
         topology = _reuse_stored_objects(document.topology, stored)
         if topology is not document.topology:
             document = document.model_copy(update={"topology": topology})

@@ -41,9 +41,9 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 E = TypeVar("E", bound=BaseException)
 
 
+# Another host may be compromised, so each JSON document and each whole reply has a size limit.
 MAX_LINE_BYTES = 2**27
 MAX_REPLY_BYTES = 2**30
-"""The limits for one JSON document and for a whole reply of another host, which may be compromised."""
 
 
 @dataclass(frozen=True)

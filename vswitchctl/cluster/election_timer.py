@@ -38,7 +38,10 @@ def adjust_election_timer(leader: IntentServer, current_ms: int, configured_seco
     An automatic timer never shrinks, because a destroyed topology may come back. Return the seconds until the
     next step, or None if the timer is right. Raises Unreachable and UserError.
     """
-    wanted_ms = 1000 * configured_seconds or max(current_ms, 1000 * seconds_for(_count_cells(leader)))
+    if configured_seconds:
+        wanted_ms = 1000 * configured_seconds
+    else:
+        wanted_ms = max(current_ms, 1000 * seconds_for(_count_cells(leader)))
     if wanted_ms == current_ms:
         return None
     # ovsdb-server at most doubles the timer in one step (raft_unixctl_change_election_timer in ovsdb/raft.c).

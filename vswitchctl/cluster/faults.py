@@ -85,13 +85,14 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
     unreachable = [member.address for member in cluster.members if not member.reachable]
     silent = [address for address in unreachable if address in listening]
     if silent:
+        firewall = describe_opening_ports()
         yield Fault(
             "warning",
             f"this member receives no messages from {', '.join(silent)}, although it can connect there",
             (
                 f"check that the firewall of this host accepts connections to {_local_address(cluster)}. To "
                 "see the closed ports and the state of each member, run: vswitchctl cluster status"
-                + (f". {firewall}" if (firewall := describe_opening_ports()) else "")
+                + (f". {firewall}" if firewall else "")
             ),
         )
     missing = [address for address in unreachable if address not in listening]
@@ -104,14 +105,9 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
         )
         yield Fault(
             "warning",
-            ". ".join(
-                (
-                    (
-                        f"the database cluster cannot reach {len(missing)} of its {len(cluster.members)} "
-                        f"members ({', '.join(missing)})"
-                    ),
-                    tolerance,
-                )
+            (
+                f"the database cluster cannot reach {len(missing)} of its {len(cluster.members)} "
+                f"members ({', '.join(missing)}). {tolerance}"
             ),
             (
                 "run 'vswitchctl cluster status' to see whether a port of this host or of the other host is "

@@ -82,11 +82,13 @@ class KnownMembers:
         """Return the ports of each other member that this host, whose name is `host`, cannot reach."""
         with self._probe_lock:
             if time.monotonic() - self._probed_at >= PROBE_INTERVAL:
-                members = record.members if (record := self.record()) else {}
+                record = self.record()
+                members = record.members if record else {}
                 sockets = {
                     name: member_sockets(member.location, from_member=host in members)
                     for name, member in members.items()
                     if name != host
                 }
-                self._closed_ports, self._probed_at = find_closed_ports(sockets), time.monotonic()
+                self._closed_ports = find_closed_ports(sockets)
+                self._probed_at = time.monotonic()
             return self._closed_ports

@@ -42,9 +42,11 @@ def repair_member(settings: Settings) -> None:
                 server.down()
                 server.up()
                 LOG.info("restarted the database member, which had failed to write its log")
-    elif has_room and (damage := find_log_fault(server.file)):
-        server.command("ovsdb-server/compact", DATABASE)
-        LOG.info("rewrote the log of the database member, which was damaged (%s)", damage)
+    elif has_room:
+        damage = find_log_fault(server.file)
+        if damage:
+            server.command("ovsdb-server/compact", DATABASE)
+            LOG.info("rewrote the log of the database member, which was damaged (%s)", damage)
 
 
 def _has_failed(settings: Settings) -> bool:

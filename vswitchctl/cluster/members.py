@@ -237,10 +237,10 @@ class Cluster:
 
         Return the seconds after which the caller should try again, or None if nothing is waiting.
         """
-        if view.role == "leader" and (
-            wait := adjust_election_timer(self._server, view.election_timer_ms, self._settings.election_timer)
-        ):
-            return wait
+        if view.role == "leader":
+            wait = adjust_election_timer(self._server, view.election_timer_ms, self._settings.election_timer)
+            if wait:
+                return wait
         return restart_if_updated(self._settings, view)
 
     def raft_status(self) -> RaftStatus:
@@ -280,9 +280,13 @@ class Cluster:
                 remedy,
             ) from error
         return ClusterView(
-            kind="remote", state="", remote=served.remote, writable=served.connected, size=0,
+            kind="remote",
+            state="",
+            remote=served.remote,
+            writable=served.connected,
+            size=0,
             schema_version=served.version,
-        )  # fmt: skip
+        )
 
     def _check_not_member(self) -> None:
         if self._server.clustered:
@@ -434,7 +438,8 @@ def _has_address(member: MemberView, text: str) -> bool:
     if text == member.address:
         return True
     try:
-        actual, requested = member_address(member.address), member_address(text)
+        actual = member_address(member.address)
+        requested = member_address(text)
     except UserError:
         return False
     return (actual.address, actual.port) == (requested.address, requested.port)

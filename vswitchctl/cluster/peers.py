@@ -225,12 +225,15 @@ class Peers:
         try:
             http = self._http()
             request = http.build_request(
-                question.method, f"https://{address}{question.path}", params=[*query, ("host", host)],
-                headers=headers, content=question.content or None,
+                question.method,
+                f"https://{address}{question.path}",
+                params=[*query, ("host", host)],
+                headers=headers,
+                content=question.content or None,
                 timeout=httpx.Timeout(question.seconds, connect=CONNECT_TIMEOUT),
                 # The certificate is verified against the host name instead of the IP address.
                 extensions={"sni_hostname": host},
-            )  # fmt: skip
+            )
             return http.send(request, stream=True)
         except UserError as error:
             raise Unreachable(
@@ -304,8 +307,12 @@ class Transport(httpx.BaseTransport):
         A GET request is repeated once if the server closes the connection without a reply.
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
-        key = request.url.netloc, is_small, acts_for_viewer()
-        pool = self._pools.get(key) or self._pools.setdefault(key, self._create_pool(*key[1:]))
+        for_viewers = acts_for_viewer()
+        key = (request.url.netloc, is_small, for_viewers)
+        pool = self._pools.get(key)
+        if pool is None:
+            # With `setdefault`, two threads that get here at the same time use the same pool.
+            pool = self._pools.setdefault(key, self._create_pool(is_small, for_viewers))
         start = time.monotonic()
         try:
             return pool.handle_request(request)

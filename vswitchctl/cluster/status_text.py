@@ -67,9 +67,9 @@ def parse_status(text: str) -> RaftStatus:
         ) from error
 
 
-def _election_timer_ms(said: dict[str, str]) -> int:
+def _election_timer_ms(fields: dict[str, str]) -> int:
     """Return the timer that is in effect. A leader may print a text such as '1000 (changing to 2000)'."""
-    return int(said["Election timer"].partition(" ")[0])
+    return int(fields["Election timer"].partition(" ")[0])
 
 
 def _address_sort_key(member: MemberView) -> tuple[int, str]:
@@ -77,28 +77,28 @@ def _address_sort_key(member: MemberView) -> tuple[int, str]:
     return len(member.address), member.address
 
 
-def _find_leader_address(said: str, servers: list[re.Match[str]]) -> str:
+def _find_leader_address(leader: str, servers: list[re.Match[str]]) -> str:
     """Return the address of the Raft leader, or an empty string if the leader is unknown.
 
-    The argument `said` comes from the 'Leader' line of cluster/status. It is 'self', 'unknown' or a short
+    The argument `leader` comes from the 'Leader' line of cluster/status. It is 'self', 'unknown' or a short
     server ID.
     """
     for server in servers:
-        if server["id"] == said or (said == "self" and "(self)" in server["rest"]):
+        if server["id"] == leader or (leader == "self" and "(self)" in server["rest"]):
             return server["address"]
     return ""
 
 
-def _parse_member(server: re.Match[str], said: dict[str, str], leader: str) -> MemberView:
+def _parse_member(server: re.Match[str], fields: dict[str, str], leader: str) -> MemberView:
     is_local = "(self)" in server["rest"]
     role: Literal["leader", "follower", "unknown"] = "follower" if leader else "unknown"
     return MemberView(
         address=server["address"],
         id=server["id"],
         role="leader" if server["address"] == leader else role,
-        reachable=is_local or _is_reachable(server, said, leader),
+        reachable=is_local or _is_reachable(server, fields, leader),
         here=is_local,
-        behind=0 if is_local else _count_missing_entries(server["rest"], said["Log"]),
+        behind=0 if is_local else _count_missing_entries(server["rest"], fields["Log"]),
     )
 
 
@@ -109,17 +109,21 @@ def _count_missing_entries(rest: str, log: str) -> int:
     10 is the next unused log index.
     """
     match = _MATCH.search(rest)
-    return 0 if match is None else max(0, int(re.findall(r"[0-9]+", log)[1]) - 1 - int(match[1]))
+    if match is None:
+        return 0
+    last_index = int(re.findall(r"[0-9]+", log)[1]) - 1
+    member_index = int(match[1])
+    return max(0, last_index - member_index)
 
 
-def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
+def _is_reachable(server: re.Match[str], fields: dict[str, str], leader: str) -> bool:
     """Check whether the local database server can reach another member of the Raft cluster.
 
     A member is reachable if it has sent a message recently. Followers send no heartbeats to each other, so
     for two followers an open connection is enough.
     """
     silence = _SILENCE.search(server["rest"])
-    expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader
+    expects_messages = fields["Role"] in ("leader", "candidate") or server["address"] == leader
     if expects_messages and silence is not None:
-        return int(silence[1]) < MAX_SILENT_ELECTION_TIMERS * _election_timer_ms(said)
-    return server["id"] in _CONNECTION.findall(said["Connections"])
+        return int(silence[1]) < MAX_SILENT_ELECTION_TIMERS * _election_timer_ms(fields)
+    return server["id"] in _CONNECTION.findall(fields["Connections"])

@@ -116,11 +116,9 @@ def _delete_with_loop(settings: Settings) -> list[str]:
             loop.ovs.set_zone_timeouts({})
         if loop.domains is not None:
             remove_own_networks(loop.domains)
-    failures = [
-        f"{owner.text}: {reason}"
-        for outcome in last_pass.outcomes.values()
-        for owner, reason in outcome.failures.items()
-    ]
+    failures = []
+    for outcome in last_pass.outcomes.values():
+        failures += [f"{owner.text}: {reason}" for owner, reason in outcome.failures.items()]
     return [last_pass.stale, *failures] if last_pass.stale else failures
 
 

@@ -40,9 +40,9 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
         # The database also knows the names from before an upgrade from release 0.8.0, or from a backup.
         former |= machine_names(_read_tables(settings, HOST)) - {name}
     # The user may also have changed the system's host name in order to match a topology file.
-    choices = (
-        {*former, socket.gethostname()} - {name} if is_standalone and not settings.has_fixed_name else set()
-    )
+    choices: set[str] = set()
+    if is_standalone and not settings.has_fixed_name:
+        choices = {*former, socket.gethostname()} - {name}
     if choices or (former and (is_standalone or _is_alone_in_cluster(settings))):
         rows = _read_tables(settings, *NAME_TABLES, MEMBER)
         name = choose_name(rows, choices, name)
@@ -96,7 +96,8 @@ class NameKeeper(Watcher):
         current = SavedName(self._settings.host, bool(after.outcomes))
         if not after.stale and current != self._saved:
             self._has_failed = not _save(self._settings, current, is_quiet=self._has_failed)
-            self._saved = self._saved if self._has_failed else current
+            if not self._has_failed:
+                self._saved = current
 
 
 def _save(settings: Settings, name: SavedName, *, is_quiet: bool = False) -> bool:

@@ -93,7 +93,8 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
         launch.down(settings, False, report, lambda _: None)
         tell("Stopped the daemon and the intent database. Existing networks and the stored data are kept.")
     report("files")
-    units = [path.name for file in SYSTEM_FILES if _is_present_unit(path := Path(file.path))]
+    paths = [Path(file.path) for file in SYSTEM_FILES]
+    units = [path.name for path in paths if _is_present_unit(path)]
     if units:
         call_systemctl("disable", *units)
     for kept_file, reason in _delete_files():

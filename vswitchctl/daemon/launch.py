@@ -195,7 +195,11 @@ def _start_daemon(settings: Settings) -> None:
 def _read_environment(pid: int) -> dict[str, str]:
     """Return the environment variables that a process was started with."""
     text = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes())
-    return {name: value for name, _, value in (pair.partition("=") for pair in text.split("\0"))}
+    environment = {}
+    for pair in text.split("\0"):
+        name, _, value = pair.partition("=")
+        environment[name] = value
+    return environment
 
 
 def _is_daemon_running(settings: Settings) -> bool:

@@ -24,10 +24,10 @@ A small change needs about 2,000 objects for a moment, which Python's default of
 The two other values keep the older generations about as frequent as with the defaults.
 """
 
+# The parameter numbers for mallopt(3), as defined in malloc.h.
 M_TRIM_THRESHOLD = -1
 M_MMAP_THRESHOLD = -3
 M_ARENA_MAX = -8
-"""The parameter numbers for mallopt(3), as defined in malloc.h."""
 
 MALLOC_THRESHOLD = 128 * 1024
 """The value in bytes for malloc's M_MMAP_THRESHOLD and M_TRIM_THRESHOLD (glibc's default)."""

@@ -71,7 +71,8 @@ class AccessPlan:
         if self.issues_certificate:
             yield f"issue a certificate of this host for the address {self.listener.ip}"
         if self.adds_listener:
-            saved = f"in {file}" if (file := config_file.path()) else "until the daemon is stopped"
+            file = config_file.path()
+            saved = f"in {file}" if file else "until the daemon is stopped"
             addresses = str(self.listener)
             existing = self.settings.api_addresses
             if existing:
@@ -205,8 +206,11 @@ def _name_in(certificate: x509.Certificate, listener: Listener) -> str:
     if str(listener.ip) in names:
         return str(listener.ip)
     # An IP address other than the listener's would not lead to the listener.
-    host_names = (name for name in names if ":" not in name and not name.replace(".", "").isdecimal())
-    return next((name for name in host_names if name not in authority.LOOPBACK_NAMES), str(listener.ip))
+    for name in names:
+        is_address = ":" in name or name.replace(".", "").isdecimal()
+        if not is_address and name not in authority.LOOPBACK_NAMES:
+            return name
+    return str(listener.ip)
 
 
 def _in_url(name: str) -> str:

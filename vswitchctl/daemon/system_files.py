@@ -65,9 +65,13 @@ def is_needed_by_firewalld(file: Path) -> bool:
     firewalld refuses its whole configuration if such a service is missing, so the file must stay after an
     uninstallation. scripts/debian/postrm has the same test.
     """
-    users = (user for kind in ("zones", "policies") for user in Path(FIREWALLD, kind).glob("*.xml"))
-    is_service = file.parent == Path(FIREWALLD, "services")
-    return is_service and any(f'service name="{file.stem}"'.encode() in user.read_bytes() for user in users)
+    if file.parent != Path(FIREWALLD, "services"):
+        return False
+    reference = f'service name="{file.stem}"'.encode()
+    for kind in ("zones", "policies"):
+        if any(reference in user.read_bytes() for user in Path(FIREWALLD, kind).glob("*.xml")):
+            return True
+    return False
 
 
 def ship_files(root: Path) -> None:

@@ -276,8 +276,10 @@ class Lab:
         link_faults: tuple[LabFault, ...] = ()
         if self._underlay_machine.pid is not None:
             link_faults = (*self._underlay(plan).faults(), *self._switches(plan).faults())
-        faults = (*link_faults, *(fault for host in hosts for fault in self._find_host_faults(plan, host)))
-        return LabView(name=self.name, file=plan.file, hosts=hosts, faults=faults)
+        faults = list(link_faults)
+        for host in hosts:
+            faults += self._find_host_faults(plan, host)
+        return LabView(name=self.name, file=plan.file, hosts=hosts, faults=tuple(faults))
 
     def _find_host_faults(self, plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
         """Yield the faults of a lab host: either the host is powered off, or programs have stopped."""

@@ -12,6 +12,7 @@ import networkx as nx
 
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Host, Topology, Uplink
 from vswitchctl.topology.graph.paths import wires
 
@@ -29,11 +30,16 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
     """
     lans = wires(topology).lans
     node_hosts = placement(topology)
-    graph = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
+    graph = nx.Graph()
+    for lan_of_uplink in lans.values():
+        graph.add_edges_from(lan_of_uplink.items())
     switches = []
     for group in nx.connected_components(graph):
-        uplinks = {name: node for name in group if isinstance(node := topology.nodes.get(name), Uplink)}
-        ports = {(node_hosts[name], device) for name, node in uplinks.items() for device in node.interfaces}
+        ports: set[tuple[str, str]] = set()
+        for name in group:
+            node = topology.nodes.get(name)
+            if isinstance(node, Uplink):
+                ports.update((node_hosts[name], device) for device in node.interfaces)
         switches.append(tuple(sorted(ports - devices.items())))
     return tuple(sorted(filter(None, switches)))
 
@@ -85,7 +91,7 @@ class LabHost:
     @property
     def ip(self) -> str | None:
         """Return the host's underlay address without the prefix length."""
-        return None if self.address is None else self.address.partition("/")[0]
+        return None if self.address is None else strip_prefix_length(self.address)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +191,9 @@ def _choose_members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, 
     keeps its role, so that its daemon needs no restart.
     """
     candidates = (*running, *new)
-    return candidates[: max(count for count in (1, 3, 5) if count <= max(len(candidates), 1))]
+    available = max(len(candidates), 1)
+    member_count = max(count for count in (1, 3, 5) if count <= available)
+    return candidates[:member_count]
 
 
 def _check_only_hosts_added(running: LabPlan, plan: LabPlan) -> None:
@@ -224,7 +232,7 @@ def _check_only_hosts_added(running: LabPlan, plan: LabPlan) -> None:
                 ),
                 recreate_hint,
             )
-    if len(running.hosts) == 1 < len(plan.hosts):
+    if len(running.hosts) == 1 and len(plan.hosts) > 1:
         raise UserError(
             f"lab '{running.name}' was created for a single host, so other hosts cannot join its database",
             recreate_hint,
@@ -255,9 +263,8 @@ def _common_prefix_length(version: int, addresses: Iterable[_Address]) -> int:
 
 def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any:
     used_subnets = [ip_interface(text).network for text in addresses]
-    used_subnets += [
-        ip_network(route.to) for host in hosts.values() for route in host.routes if route.to[-2:] != "/0"
-    ]
+    for host in hosts.values():
+        used_subnets += [ip_network(route.to) for route in host.routes if not route.to.endswith("/0")]
     for text in MANAGEMENT_SUBNETS:
         network = ip_network(text)
         if not any(network.version == subnet.version and network.overlaps(subnet) for subnet in used_subnets):
@@ -280,8 +287,13 @@ def _plan_segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tupl
     The router gets every next-hop address in the hosts' routes, except addresses that belong to lab hosts.
     """
     host_addresses = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
-    hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in host_addresses)
-    return tuple(tuple(_gateways_in_subnet(hops, subnet)) for subnet in subnets) or ((),)
+    hops = []
+    for host in hosts:
+        for _, via in host.routes:
+            if via not in host_addresses and via not in hops:
+                hops.append(via)
+    segments = tuple(tuple(_gateways_in_subnet(hops, subnet)) for subnet in subnets)
+    return segments or ((),)  # Hosts without addresses still need one bridge.
 
 
 def _gateways_in_subnet(hops: Iterable[str], subnet: str) -> Iterator[str]:

@@ -52,14 +52,12 @@ class Switches:
 
     def _ports(self, host: LabHost) -> Iterator[tuple[str, str, str]]:
         """Yield (port name, switch name, host device) for each uplink of a lab host."""
-        uplinks = (
-            (_switch_name(number), device)
-            for number, switch in enumerate(self._plan.switches)
-            for name, device in switch
-            if name == host.name
-        )
-        for number, (switch, device) in enumerate(uplinks):
-            yield f"uplink{host.number}-{number}", switch, device
+        uplink_number = 0
+        for switch_number, switch in enumerate(self._plan.switches):
+            for name, device in switch:
+                if name == host.name:
+                    yield f"uplink{host.number}-{uplink_number}", _switch_name(switch_number), device
+                    uplink_number += 1
 
     def fail(self, host: LabHost) -> None:
         """Unplug the uplinks of a lab host. Raises UserError if the host has no uplinks."""

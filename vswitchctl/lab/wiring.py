@@ -43,12 +43,12 @@ MANAGEMENT_MTU = 1500
 PING_GROUPS: Final = Path("/proc/sys/net/ipv4/ping_group_range")
 IPV6_ADDR_GEN_MODE: Final = Path("/proc/sys/net/ipv6/conf/default/addr_gen_mode")
 
+# These netfilter constants come from linux/netfilter.h and linux/netfilter/nf_tables.h.
 NFPROTO_BRIDGE = 7
 NF_DROP = 0
 NF_ACCEPT = 1
 META_OIFNAME = 7
 NETWORK_HEADER = 1
-"""These netfilter constants come from linux/netfilter.h and linux/netfilter/nf_tables.h."""
 
 SOURCE_ADDRESS_OFFSETS: Final = {4: 12, 16: 8}
 """This table maps an address length in bytes to the offset of the source address in the IP header.

@@ -135,7 +135,9 @@ class AddressChange:
         failures: dict[str, str] = {}
         others = [member.location.raft for _, member, _ in self._ask_members(None, failures)]
         has_majority = 2 * len(others) > len(members)
-        if not has_majority and members.keys() - {self._host} and not self._hints.keys() - {self._host}:
+        other_members = members.keys() - {self._host}
+        other_moved_members = self._hints.keys() - {self._host}
+        if not has_majority and other_members and not other_moved_members:
             raise Unreachable(
                 "; ".join(("the other members have no majority without this host", *failures.values())),
                 "start the other members. If they have new addresses too, run the command on every member, "
@@ -182,11 +184,13 @@ class AddressChange:
                 continue
             try:
                 # The members may be electing a leader, because this host was their leader.
-                while not (grant := self._ask(member, location)).is_current:
+                grant = self._ask(member, location)
+                while not grant.is_current:
                     deadline = min(deadline, time.monotonic() + QUORUM_TIMEOUT)
                     if time.monotonic() > deadline:
                         raise Unreachable(f"member '{name}' cannot reach a majority of the members")
                     time.sleep(RETRY_INTERVAL)
+                    grant = self._ask(member, location)
             except Unreachable as error:
                 failures.setdefault(name, error.message)
             else:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vswitchctl.cluster.known_members import Hints
-from vswitchctl.cluster.records import ClusterRecord, Contact, Location
+from vswitchctl.cluster.records import ClusterRecord, Contact, Location, Roster
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.membership import decisions
 from vswitchctl.membership.client import request_grant
@@ -188,11 +188,12 @@ class Agent:
         elif self._role.is_member and not self._role.was_member:
             # The operator has run `db join`. Only a real member has the write access that this update needs.
             contact = Contact(location=self._role.location(), identity=self._credentials.identity(self._host))
-            self._store.update(
-                lambda roster: roster.with_host(
-                    self._host, roster.hosts[self._host].changed(contact=contact)
-                ).with_member(self._host)
-            )
+
+            def add_as_member(roster: Roster) -> Roster:
+                host = roster.hosts[self._host].changed(contact=contact)
+                return roster.with_host(self._host, host).with_member(self._host)
+
+            self._store.update(add_as_member)
             return False
         else:
             self._role.become_client(cluster)

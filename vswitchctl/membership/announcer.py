@@ -48,13 +48,12 @@ class Announcer:
                 else:
                     reply.result().content.close()
             self._addresses = peer_addresses(roster)
+            announcement = Announcement(address=roster.contacts[self._host].location.ip)
             request = PeerRequest(
                 PATH,
                 method="POST",
                 headers={"content-type": "application/json"},
-                content=Announcement(address=roster.contacts[self._host].location.ip)
-                .model_dump_json()
-                .encode(),
+                content=announcement.model_dump_json().encode(),
                 seconds=REPLY_TIMEOUT,
             )
             self._replies = self._peers.ask_all(request, hosts)

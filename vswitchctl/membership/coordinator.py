@@ -50,7 +50,8 @@ class Coordinator:
     def _decide(self, roster: Roster) -> Roster:
         cluster = roster.cluster
         if cluster.step != self._step:
-            self._step, self._step_started = cluster.step, time.monotonic()
+            self._step = cluster.step
+            self._step_started = time.monotonic()
         if cluster.rotation:
             addresses = [member.address for member in self._database.raft_status().members]
             is_overdue = time.monotonic() - self._step_started > STEP_TIMEOUT

@@ -72,18 +72,16 @@ class Credentials:
         previous = self.saved_record()
         write_if_changed(self.known_members.record_file, cluster.model_dump_json())
         hints = self.known_members.hints()
-        unconfirmed = {
-            name: hints[name]
-            for name, member in cluster.members.items()
-            if name in hints
-            and hints[name] != member.location.ip
-            and previous
-            and previous.members.get(name) == member
-        }
+        unconfirmed = {}
+        for name, member in cluster.members.items():
+            has_other_address = name in hints and hints[name] != member.location.ip
+            if has_other_address and previous and previous.members.get(name) == member:
+                unconfirmed[name] = hints[name]
         if unconfirmed != hints:
             self.known_members.save_hints(unconfirmed)
-        for ca in previous.signing_cas - cluster.signing_cas if previous else ():
-            self._ca_key_file(ca).unlink(missing_ok=True)
+        if previous:
+            for ca in previous.signing_cas - cluster.signing_cas:
+                self._ca_key_file(ca).unlink(missing_ok=True)
 
     def ca_key(self, ca: str) -> str:
         """Return the key of a CA. Raises Unreachable if this host has not received the key."""
@@ -121,14 +119,17 @@ class Credentials:
         An existing certificate is replaced only if it expires soon, is not valid yet, is not from the signing
         CA, does not match its key or lacks the host's address. With `replace`, it is always replaced.
         """
-        for ca in grant.cluster.signing_cas if grant.ca_keys else ():
-            self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
+        if grant.ca_keys:
+            for ca in grant.cluster.signing_cas:
+                self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
         retain_cluster_key(self.pki["members"])
         renewed = []
         for kind, certificate in grant.certificates.items():
             pki = self.pki[kind]
             trust = grant.cluster.trust[kind]
-            if not pem.have_same_content(read_if_present(pki.ca), bundle := grant.ca_bundle(kind)):
+            installed_bundle = read_if_present(pki.ca)
+            bundle = grant.ca_bundle(kind)
+            if not pem.have_same_content(installed_bundle, bundle):
                 write_private(pki.ca, bundle.encode())
             if grant.ca_keys:
                 write_if_changed(pki.ca_key, self.ca_key(trust.signer))
@@ -161,10 +162,11 @@ def _needs_renewal(pki: Directory, grant: Grant, kind: CaKind) -> bool:
 
 
 def _has_new_address(grant: Grant, certificate: str) -> bool:
-    old, new = (
-        authority.subject_alt_names(pem.load(text)) for text in (certificate, grant.certificates["hosts"])
-    )
-    return any(ip in new and ip not in old for ip in map(str, grant.location.ips if grant.location else ()))
+    old_names = authority.subject_alt_names(pem.load(certificate))
+    new_names = authority.subject_alt_names(pem.load(grant.certificates["hosts"]))
+    if not grant.location:
+        return False
+    return any(ip in new_names and ip not in old_names for ip in map(str, grant.location.ips))
 
 
 def read_if_present(file: Path) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from functools import reduce
 from itertools import islice
 from typing import Final
 
@@ -26,9 +25,14 @@ def promote(roster: Roster, is_running: Callable[[str], bool]) -> Roster:
     """Promote eligible hosts that are running, if there are enough to reach three or five members."""
     members = roster.cluster.members
     eligible = (name for name in roster.contacts if roster.hosts[name].eligible and name not in members)
-    candidates = list(islice(filter(is_running, eligible), max(0, MEMBER_COUNTS[-1] - len(members))))
-    count = max((count for count in MEMBER_COUNTS if count <= len(members) + len(candidates)), default=0)
-    return reduce(Roster.with_member, candidates[: max(0, count - len(members))], roster)
+    vacancies = max(0, MEMBER_COUNTS[-1] - len(members))
+    candidates = list(islice(filter(is_running, eligible), vacancies))
+    possible_count = len(members) + len(candidates)
+    new_count = max((count for count in MEMBER_COUNTS if count <= possible_count), default=0)
+    promotions = max(0, new_count - len(members))
+    for name in candidates[:promotions]:
+        roster = roster.with_member(name)
+    return roster
 
 
 def demote(roster: Roster, leader: str) -> Roster:
@@ -61,7 +65,9 @@ def move_host(roster: Roster, name: str, location: Location) -> Roster:
 def check_addresses_are_free(roster: Roster, name: str, location: Location) -> None:
     """Raise Conflict if a host other than `name` has an address of the location."""
     for owner, contact in roster.contacts.items():
-        for ip in set(location.ips).intersection(contact.location.ips) if owner != name else ():
+        if owner == name:
+            continue
+        for ip in set(location.ips).intersection(contact.location.ips):
             raise Conflict(
                 f"the cluster already has the host '{owner}' with the address {ip}",
                 f"choose another address, or change the address of host '{owner}' first",
@@ -94,12 +100,10 @@ def start_rotation(roster: Roster, kinds: Collection[CaKind], create_ca: Callabl
 
     An unfinished rotation starts again with a new CA, because the only copy of its key may be lost.
     """
-    trust = {
-        kind: old.changed(accepted=(*old.accepted, create_ca()))
-        if kind in kinds or len(old.accepted) > 1
-        else old
-        for kind, old in roster.cluster.trust.items()
-    }
+    trust = dict(roster.cluster.trust)
+    for kind, old in roster.cluster.trust.items():
+        if kind in kinds or len(old.accepted) > 1:
+            trust[kind] = old.changed(accepted=(*old.accepted, create_ca()))
     if trust["members"] != roster.cluster.trust["members"]:
         roster = Roster(roster.cluster, roster.hosts)  # Drop the invitations: their tokens name the old CA.
     return roster.with_cluster(trust=trust, rotation="accept", step=roster.cluster.step + 1)

@@ -43,7 +43,8 @@ def decode_token(text: str) -> JoinToken:
             "the token is incomplete or is not a join token",
             f"copy the whole line that 'vswitchctl cluster invite' printed, which begins with {PREFIX}",
         ) from None
-    return JoinToken(*fields[:3], tuple((str(ip), port) for ip, port in fields[3]))
+    host, secret, fingerprint, services = fields
+    return JoinToken(host, secret, fingerprint, tuple((str(ip), port) for ip, port in services))
 
 
 def digest(secret: str) -> str:

@@ -16,7 +16,7 @@ def start_membership(
 ) -> Callable[[], tuple[str, ...]]:
     """Start the background work, and return a function that lists its current problems."""
     if not settings.peer_listen:
-        return tuple
+        return lambda: ()
     # A single host does not need to load the library `cryptography`.
     from vswitchctl.membership.worker import MembershipWorker
 

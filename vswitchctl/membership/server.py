@@ -39,13 +39,13 @@ AUDIT = logging.getLogger("vswitchctl.audit")
 
 MAX_CONNECTIONS: Final = 128
 MAX_CONNECTIONS_PER_CLIENT: Final = 8
+# Each rate counts the events per second for one client address.
 MAX_CONNECTION_RATE = 5.0
 MAX_CONNECTION_BURST = 50
 MAX_JOIN_RATE = 0.1
 MAX_JOIN_BURST = 5
 MAX_WARNING_RATE = 0.1
 MAX_WARNING_BURST = 3
-"""Each rate counts the events per second for one client address."""
 
 ACCEPT_RETRY_INTERVAL: Final = 1.0
 

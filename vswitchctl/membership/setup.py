@@ -56,7 +56,10 @@ def create_cluster(settings: Settings, address: str | None) -> Settings:
     if role.is_member:
         Embedded(settings).up_intent()
         store.check_quorum()
-    if store.exists() if role.is_member else _uses_other_hosts(settings):
+        has_cluster = store.exists()
+    else:
+        has_cluster = _uses_other_hosts(settings)
+    if has_cluster:
         raise Conflict(
             "this host already belongs to a cluster",
             "to add or replace a host, run on a member: vswitchctl cluster invite NAME. To change the "

@@ -10,7 +10,7 @@ from typing import Final, Literal, NamedTuple
 
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.ports import describe_ports, is_absent
-from vswitchctl.cluster.records import Roster
+from vswitchctl.cluster.records import Location, Roster
 from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.embedded import Embedded
@@ -23,6 +23,7 @@ from vswitchctl.membership.database_role import DatabaseRole, configured_locatio
 from vswitchctl.membership.store import RosterStore
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.database import MemberView
+from vswitchctl.model.views.membership import ConnectivityView
 from vswitchctl.settings import Settings
 
 POLL_INTERVAL: Final = 0.5
@@ -75,7 +76,8 @@ def wait_for(settings: Settings, is_done: Callable[[MembershipView], bool], seco
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with suppress(Unreachable):  # The database servers restart at the end of a rotation.
-            if is_done(view := read_status(settings)):
+            view = read_status(settings)
+            if is_done(view):
                 return view
         time.sleep(POLL_INTERVAL)
     return read_status(settings)
@@ -132,8 +134,10 @@ def _find_relay(settings: Settings) -> str:
     try:
         return Cluster(settings).status().remote
     except Unreachable as error:
-        if settings.peer_listen and is_absent(ip := str(configured_location(settings).ip)):
-            raise Unreachable(f"this host does not have its address {ip}", ADDRESS_REMEDY) from error
+        if settings.peer_listen:
+            ip = str(configured_location(settings).ip)
+            if is_absent(ip):
+                raise Unreachable(f"this host does not have its address {ip}", ADDRESS_REMEDY) from error
         closed = Credentials(settings.pki_dir).known_members.closed_ports(settings.host)
         if not any(closed.values()):
             raise
@@ -156,19 +160,15 @@ def _find_faults(
     host = roster.hosts[name]
     location = roster.contacts[name].location
     is_member = name in roster.cluster.members
-    if name == settings.host and (lost := [ip for ip in map(str, location.ips) if is_absent(ip)]):
-        yield _Fault("address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}")
+    if name == settings.host:
+        lost = [ip for ip in map(str, location.ips) if is_absent(ip)]
+        if lost:
+            yield _Fault(
+                "address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}"
+            )
     closed = connections.closed_ports(name)
     if closed:
-        ports = describe_ports(closed)
-        remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
-        firewall = describe_opening_ports(name) if name == settings.host else ""
-        yield _Fault(
-            f"unreachable on {ports}",
-            f"host {name} accepts no connections on TCP {ports}; {remedy}"
-            + (f"; {ADDRESS_REMEDY}" if location.peer_port in closed else "")
-            + (f". {firewall}" if firewall else ""),
-        )
+        yield _closed_ports_fault(settings, name, location, closed)
     unreached = connections.unreached_ports(name)
     if unreached:
         state = f"cannot reach {_describe_unreached(unreached)}"
@@ -178,13 +178,7 @@ def _find_faults(
         yield _Fault("daemon does not reply", failure)
     report = connections.reports.get(name)
     if report:
-        if abs(skew := report.time - connections.time) > MAX_JOIN_SKEW:
-            difference = f"{abs(skew) / 60:.0f} minutes {'ahead of' if skew > 0 else 'behind'}"
-            yield _Fault(
-                "clock differs", f"the clock of host {name} is {difference} this host's; {CLOCK_REMEDY}"
-            )
-        if not report.connected:
-            yield _Fault("disconnected from the database")
+        yield from _find_reported_faults(name, report, connections.time)
     if host.step < roster.cluster.step:
         yield _Fault("updating its certificates")
     if host.serving != is_member:
@@ -196,19 +190,42 @@ def _find_faults(
             yield _Fault("database server unreachable")
 
 
+def _find_reported_faults(name: str, report: ConnectivityView, local_time: float) -> Iterator[_Fault]:
+    skew = report.time - local_time
+    if abs(skew) > MAX_JOIN_SKEW:
+        difference = f"{abs(skew) / 60:.0f} minutes {'ahead of' if skew > 0 else 'behind'}"
+        yield _Fault("clock differs", f"the clock of host {name} is {difference} this host's; {CLOCK_REMEDY}")
+    if not report.connected:
+        yield _Fault("disconnected from the database")
+
+
+def _closed_ports_fault(settings: Settings, name: str, location: Location, closed: set[int]) -> _Fault:
+    ports = describe_ports(closed)
+    remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
+    firewall = describe_opening_ports(name) if name == settings.host else ""
+    problem = f"host {name} accepts no connections on TCP {ports}; {remedy}"
+    if location.peer_port in closed:
+        problem += f"; {ADDRESS_REMEDY}"
+    if firewall:
+        problem += f". {firewall}"
+    return _Fault(f"unreachable on {ports}", problem)
+
+
 def _describe_host(connections: Survey, name: str, fault: _Fault | None) -> ClusterHostView:
     roster = connections.roster
     return ClusterHostView(
         name=name,
         address=str(roster.contacts[name].location.ip),
-        role="member"
-        if name in roster.cluster.members
-        else "eligible"
-        if roster.hosts[name].eligible
-        else "host",
+        role=_role_of(roster, name),
         state=fault.state if fault else "ready",
         closed_ports=tuple(sorted(connections.closed_ports(name))),
     )
+
+
+def _role_of(roster: Roster, name: str) -> Literal["member", "eligible", "host"]:
+    if name in roster.cluster.members:
+        return "member"
+    return "eligible" if roster.hosts[name].eligible else "host"
 
 
 def _find_problems(

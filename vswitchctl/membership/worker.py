@@ -7,7 +7,7 @@ import math
 import threading
 import time
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.cluster.records import ClusterRecord
 from vswitchctl.errors import UserError, VswitchctlError
@@ -44,6 +44,14 @@ Short failures are normal while the members restart or elect a leader.
 """
 
 
+class _Observation(NamedTuple):
+    """What the worker watches. If any part changes, the worker contacts a member again."""
+
+    record_text: str
+    is_connected: bool
+    hints_stamp: int
+
+
 class MembershipWorker(Worker):
     def __init__(self, settings: Settings, database: IntentDatabase) -> None:
         super().__init__("manage the cluster membership", self._watch)
@@ -57,7 +65,7 @@ class MembershipWorker(Worker):
         self._coordinator = Coordinator(settings)
         self._announcer = Announcer(settings)
         self._server: MembershipServer | None = None
-        self._observed = ("", False, 0)
+        self._observed = _Observation(record_text="", is_connected=False, hints_stamp=0)
         self._is_synced = False
         self._due = 0.0
         self._retry_interval = 0.0
@@ -85,8 +93,9 @@ class MembershipWorker(Worker):
     def _watch(self) -> float:
         # Do not treat a download as a lost connection. All hosts download a new topology at the same time,
         # so they would all contact the cluster members while those members are already busy.
-        is_connected = self._database.connected or (self._observed[1] and self._database.is_downloading)
-        observed = (
+        was_connected = self._observed.is_connected
+        is_connected = self._database.connected or (was_connected and self._database.is_downloading)
+        observed = _Observation(
             self._database.cluster_record(),
             is_connected,
             self._credentials.known_members.hints_stamp(),

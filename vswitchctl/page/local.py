@@ -56,7 +56,8 @@ class _Relay:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             raise TypeError(f"unsupported ASGI scope: {scope['type']}")
-        await (await self._handle_request(Request(scope, receive)))(scope, receive, send)
+        response = await self._handle_request(Request(scope, receive))
+        await response(scope, receive, send)
 
     async def _handle_request(self, request: Request) -> Response:
         if self._code and secrets.compare_digest(
@@ -87,9 +88,8 @@ class _Relay:
             return _problem_response(
                 503, f"the daemon does not reply: {error}", "start the daemon: sudo vswitchctl up"
             )
-        headers = _select_headers(response.headers, FORWARDED_RESPONSE_HEADERS) | {
-            "Cache-Control": "no-store"
-        }
+        headers = _select_headers(response.headers, FORWARDED_RESPONSE_HEADERS)
+        headers["Cache-Control"] = "no-store"
         return StreamingResponse(_stream_body(response), response.status_code, headers)
 
 

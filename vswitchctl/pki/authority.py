@@ -233,7 +233,9 @@ def archive(issued: IssuedCertificate) -> bytes:
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for name, content in issued.files().items():
             member = tarfile.TarInfo(name)
-            member.size, member.mode, member.mtime = len(content), 0o600, int(time.time())
+            member.size = len(content)
+            member.mode = 0o600
+            member.mtime = int(time.time())
             tar.addfile(member, io.BytesIO(content))
     return packed.getvalue()
 
@@ -334,8 +336,15 @@ def _builder(
 
 
 USAGES = (
-    *("digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement"),
-    *("key_cert_sign", "crl_sign", "encipher_only", "decipher_only"),
+    "digital_signature",
+    "content_commitment",
+    "key_encipherment",
+    "data_encipherment",
+    "key_agreement",
+    "key_cert_sign",
+    "crl_sign",
+    "encipher_only",
+    "decipher_only",
 )
 """RFC 5280 section 4.2.1.3 defines these key usage bits."""
 

@@ -22,8 +22,13 @@ NO_EXPIRY: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """RFC 5280 section 4.1.2.5 defines this date for a certificate that does not expire."""
 
 _DAMAGED = (
-    *(ValueError, TypeError, KeyError, UnsupportedAlgorithm),
-    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+    ValueError,
+    TypeError,
+    KeyError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
 )
 """The errors of a damaged certificate. The library parses most fields only when they are first read."""
 
@@ -154,13 +159,14 @@ def have_same_key(certificate: str, other: str) -> bool:
 def have_same_content(bundle: str, other: str) -> bool:
     """Check whether two lists of certificates differ at most in their signatures, which are random."""
     try:
-        first, second = (
-            [certificate.tbs_certificate_bytes for certificate in x509.load_pem_x509_certificates(text)]
-            for text in (bundle.encode(), other.encode())
-        )
+        return _signed_parts(bundle) == _signed_parts(other)
     except _DAMAGED:
         return False
-    return first == second
+
+
+def _signed_parts(bundle: str) -> list[bytes]:
+    certificates = x509.load_pem_x509_certificates(bundle.encode())
+    return [certificate.tbs_certificate_bytes for certificate in certificates]
 
 
 def is_issued_by(certificate: str, ca: str) -> bool:

@@ -44,7 +44,8 @@ class FileBackedCache(Generic[T]):
             return cached[1]
         try:
             with REPLACING:
-                stamps, value = [_stamp(file) for file in self._files], self._make()
+                stamps = [_stamp(file) for file in self._files]
+                value = self._make()
             if cached is not None:
                 LOG.info("reloaded the TLS files after a change: %s", " ".join(map(str, self._files)))
         except UserError as error:

@@ -48,8 +48,11 @@ class JsonLines(logging.Formatter):
             "level": record.levelname,
             "logger": record.name,
             "message": record.getMessage(),
-            **{name: value for name in ABOUT if (value := record.__dict__.get(name))},
         }
+        for name in ABOUT:
+            value = record.__dict__.get(name)
+            if value:
+                line[name] = value
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         return escape_line(json.dumps(line, ensure_ascii=False, default=str))
@@ -82,7 +85,10 @@ def set_up(level: str, form: Literal["text", "json"]) -> None:
     """Send the log to standard error."""
     is_journal = _is_stderr_the_journal()
     handler = JournalHandler() if is_journal else logging.StreamHandler()
-    handler.setFormatter(JsonLines() if form == "json" else TextLines(JOURNAL_TEXT if is_journal else TEXT))
+    if form == "json":
+        handler.setFormatter(JsonLines())
+    else:
+        handler.setFormatter(TextLines(JOURNAL_TEXT if is_journal else TEXT))
     logging.basicConfig(level=level, handlers=[handler])
     # Suppress the debug messages of asyncio and pyroute2, which would log every netlink call.
     for library in ("asyncio", "pyroute2"):

@@ -57,7 +57,8 @@ class Latest(Generic[T]):
         """Return the cached result, or call the function. Exceptions are not cached."""
         cached = self._known
         if cached is None or not same(cached[0], arguments):
-            self._known = cached = arguments, self._function(*arguments)
+            cached = (arguments, self._function(*arguments))
+            self._known = cached
         return cached[1]
 
 
@@ -74,8 +75,11 @@ class Steady(Generic[T]):
 
     def __call__(self, new: T) -> T:
         last = self._last
-        is_known = last is not None and (new is last[1] or self._is_equal(last[0], new))
-        result = last[0] if last is not None and is_known else new
+        result = new
+        if last is not None:
+            last_result, last_argument = last
+            if new is last_argument or self._is_equal(last_result, new):
+                result = last_result
         self._last = result, new
         return result
 
@@ -87,5 +91,6 @@ def same(some: tuple[object, ...], others: tuple[object, ...]) -> bool:
 
 def refuse_hidden_inputs(function: object) -> None:
     """Raise InternalError if a callable could read hidden state, as a closure or bound method can."""
-    if not (function.__closure__ is None if type(function) is FunctionType else isinstance(function, type)):
+    is_plain_function = type(function) is FunctionType and function.__closure__ is None
+    if not is_plain_function and not isinstance(function, type):
         raise InternalError(f"{function!r} cannot be cached, because it can read undeclared inputs")

@@ -10,4 +10,6 @@ def counted(count: float, noun: str, plural: str = "") -> str:
     digits.
     """
     number = f"{count:g}" if isinstance(count, float) else str(count)
-    return f"{number} {noun if number == '1' else plural or noun + 's'}"
+    if number == "1":
+        return f"1 {noun}"
+    return f"{number} {plural or noun + 's'}"

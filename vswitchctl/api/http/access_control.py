@@ -39,12 +39,9 @@ AUDIT = logging.getLogger("vswitchctl.audit")
 _log = logging.getLogger(__name__)
 
 REALM = 'Bearer realm="vswitchctl"'
+# These limits keep one unauthenticated client from flooding the log with warnings.
 MAX_WARNINGS_PER_SECOND = 0.1
 MAX_WARNING_BURST = 3
-"""The rate limit and burst size for log warnings about one unauthenticated client.
-
-The limit prevents a client from flooding the log.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +78,7 @@ class Guard:
             raise TypeError(f"unsupported ASGI scope: {scope['type']}")
         headers = Headers(scope=scope)
         peer: Peer = scope.get("state", {}).get("peer", Peer())
-        caller = self._known(peer, headers)
+        caller = self._identify_caller(peer, headers)
         if isinstance(caller, Refusal):
             await caller.response(headers)(scope, receive, send)
             return
@@ -106,7 +103,8 @@ class Guard:
         A forwarded request has its own queue, or two hosts that ask each other would wait for each other.
         """
         role, token = caller.user
-        if caller.tenant is None and not (role is Role.VIEWER and token and scope["method"] == "POST"):
+        is_post_of_viewer = role is Role.VIEWER and token and scope["method"] == "POST"
+        if caller.tenant is None and not is_post_of_viewer:
             return nullcontext(lambda: None)
         is_waiting = waits(QueryParams(scope["query_string"]).multi_items()) > 0
         return self._turns.taken(f"{caller.tenant or token} {caller.host}", waits=is_waiting)
@@ -121,7 +119,7 @@ class Guard:
                 return Role(role), token
         return Role(role), ""
 
-    def _known(self, peer: Peer, headers: Headers) -> Caller | Refusal:
+    def _identify_caller(self, peer: Peer, headers: Headers) -> Caller | Refusal:
         if peer.uid is not None:
             user = headers.get(USER_HEADER, "")
             return Caller(f"user {user}" if USER_NAME.fullmatch(user) else f"uid {peer.uid}", Role.ADMIN)
@@ -258,21 +256,22 @@ def _check_permissions(caller: Caller, call: Call | None) -> Refusal | None:
         return None
     route = f"{call.method} {call.path}"
     if not caller.role.includes(call.role):
-        remedy = (
-            "ask an admin to create a token with this command: vswitchctl token create --role "
-            f"{call.role.value}"
-        )
+        if caller.host:
+            remedy = (
+                "use an API token, because a client that authenticates with a host certificate has "
+                "read-only access"
+            )
+        else:
+            remedy = (
+                "ask an admin to create a token with this command: vswitchctl token create --role "
+                f"{call.role.value}"
+            )
         error = Forbidden(
             (
                 f"the request {route} needs the role {call.role.value}, but the caller ({caller.name}) has "
                 f"the role {caller.role.value}"
             ),
-            (
-                "use an API token, because a client that authenticates with a host certificate has "
-                "read-only access"
-            )
-            if caller.host
-            else remedy,
+            remedy,
         )
     elif caller.tenant is not None and not call.access.tenants:
         error = Forbidden(

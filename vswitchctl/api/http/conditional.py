@@ -94,8 +94,10 @@ class Condition:
             int(text) for weak, text in _parse_etags(self._if_match) if not weak and text.isdecimal()
         ]
         candidates = [generation for generation in requested if generation <= MAX_GENERATION]
-        if current in candidates or len(candidates) == 1:
-            return current if current in candidates else candidates[0]
+        if current in candidates:
+            return current
+        if len(candidates) == 1:
+            return candidates[0]
         required = self._if_match[:80]
         raise Outdated(
             f"topology '{topology}' is at generation {current}, but the If-Match header requires {required}"

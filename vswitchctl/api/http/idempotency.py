@@ -166,7 +166,8 @@ class IdempotencyKeys:
 
         async def noting(message: Message) -> None:
             if message["type"] == "http.response.start":
-                sent.status, sent.headers = message["status"], list(message.get("headers", ()))
+                sent.status = message["status"]
+                sent.headers = list(message.get("headers", ()))
             elif message["type"] == "http.response.body" and len(sent.body) <= MAX_CACHED_REPLY_BYTES:
                 sent.body += message.get("body", b"")
             await send(message)

@@ -59,7 +59,7 @@ class BoundedProtocol(H11Protocol):
         peer: Peer = self.app_state["peer"]
         host = _read_common_name(transport.get_extra_info("peercert"))
         self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, self._abort, host)}
-        self._follow()
+        self._update_timer()
 
     def _abort(self) -> None:
         # A request can outlast its connection, and Python 3.11.2 fails to abort a TLS transport that is gone.
@@ -71,27 +71,27 @@ class BoundedProtocol(H11Protocol):
         super().data_received(data)
         if self._step is Step.BODY and self._received > MAX_DISCARDED_BYTES:
             self.transport.abort()
-        self._follow()
+        self._update_timer()
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
-        self._follow()
+        self._update_timer()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._follow()
+        self._update_timer()
 
     def resume_writing(self) -> None:
         super().resume_writing()
-        self._follow()
+        self._update_timer()
 
     def timeout_keep_alive_handler(self) -> None:
         super().timeout_keep_alive_handler()
-        self._follow()
+        self._update_timer()
 
     def shutdown(self) -> None:
         super().shutdown()
-        self._follow()
+        self._update_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
@@ -104,16 +104,20 @@ class BoundedProtocol(H11Protocol):
 
     # The following methods enforce the timeout of each connection phase with a single timer.
 
-    def _follow(self) -> None:
-        step = self._where()
+    def _update_timer(self) -> None:
+        step = self._current_step()
         if step is self._step:
             return
-        self._step, self._begun, self._received = step, time.monotonic(), 0
+        self._step = step
+        self._begun = time.monotonic()
+        self._received = 0
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = None if step is Step.WORK else self.loop.call_later(self._allowed(), self._look)
+        self._timer = None
+        if step is not Step.WORK:
+            self._timer = self.loop.call_later(self._timeout(), self._check_timeout)
 
-    def _where(self) -> Step:
+    def _current_step(self) -> Step:
         if self.transport.is_closing():
             return Step.END  # A closing connection stays open until its buffered data has been sent.
         if self.flow.write_paused:
@@ -123,7 +127,7 @@ class BoundedProtocol(H11Protocol):
         is_new_request = self.cycle is None or self.conn.trailing_data[0]
         return Step.HEAD if is_new_request and self.conn.their_state is h11.IDLE else Step.WORK
 
-    def _allowed(self) -> float:
+    def _timeout(self) -> float:
         """Return the timeout of the connection's current phase in seconds.
 
         The timeout for a request body grows with the number of bytes received.
@@ -132,12 +136,12 @@ class BoundedProtocol(H11Protocol):
             return self._limits.body + self._received / MIN_BODY_RATE
         return self._limits.head if self._step is Step.HEAD else self._limits.write
 
-    def _look(self) -> None:
-        remaining = self._begun + self._allowed() - time.monotonic()
+    def _check_timeout(self) -> None:
+        remaining = self._begun + self._timeout() - time.monotonic()
         reading_paused = self._step is Step.BODY and self.flow.read_paused
         if remaining > 0 or reading_paused:
             delay = remaining if remaining > 0 else self._limits.body
-            self._timer = self.loop.call_later(delay, self._look)
+            self._timer = self.loop.call_later(delay, self._check_timeout)
             return
         self._timer = None
         _log.info(
@@ -161,13 +165,18 @@ class BoundedProtocol(H11Protocol):
             _encode_problem_reply(Problem(title=status.phrase, status=status, detail=detail, remedy=remedy))
         )
         self.transport.close()
-        self._follow()
+        self._update_timer()
 
 
 def _read_common_name(certificate: dict[str, Any] | None) -> str:
     """Return the common name in a verified client certificate, or '' if there is no certificate."""
-    names = [value for names in (certificate or {}).get("subject", ()) for value in names]
-    return next((value for name, value in names if name == "commonName"), "")
+    if certificate is None:
+        return ""
+    for attributes in certificate.get("subject", ()):
+        for name, value in attributes:
+            if name == "commonName":
+                return str(value)
+    return ""
 
 
 def _encode_problem_reply(problem: Problem) -> bytes:

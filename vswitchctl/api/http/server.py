@@ -148,7 +148,9 @@ class ApiServer:
         self.ready = threading.Event()
         self._ready_callback = ready
         with ExitStack() as bound:
-            listeners = [listener for tcp_config in tcp for listener in _bind_tcp(tcp_config, bound)]
+            listeners: list[tuple[socket.socket, TlsContext]] = []
+            for tcp_config in tcp:
+                listeners += _bind_tcp(tcp_config, bound)
             self.addresses = [listening.getsockname()[:2] for listening, _ in listeners]
             self._socket = bind_socket(socket_path)
             bound.pop_all()

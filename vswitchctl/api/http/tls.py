@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from vswitchctl.errors import Conflict, UserError
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import FileBackedCache
 
@@ -173,7 +174,8 @@ def _bind(listener: socket.socket, address: str, port: int, setting: str) -> Non
                 "setting %s: this host does not have the address %s yet, so clients cannot connect to that "
                 "address; if the host will never get the address, correct the setting"
             ),
-            *(setting, address),
+            setting,
+            address,
         )
 
 
@@ -182,11 +184,11 @@ def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.Addres
 
     Raise UserError if the text is invalid. A host name is invalid, because it may have several addresses.
     """
-    address, colon, port = text.rpartition(":")
+    address, port = split_socket_address(text)
     try:
         ip = ip_address(address.removeprefix("[").removesuffix("]"))
         number = int(port)
-        if not colon or not 0 <= number <= 65535 or (ip.version == 6) != address.startswith("["):
+        if not 0 <= number <= 65535 or (ip.version == 6) != address.startswith("["):
             raise ValueError
     except ValueError as error:
         raise UserError(

@@ -27,11 +27,13 @@ class Turns:
         """Wait for the caller's turn, and yield a function that ends the turn early."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         await lock.acquire()
-        releases = [lock.release]
+        has_ended = False
 
         def end() -> None:
-            if releases:
-                releases.pop()()
+            nonlocal has_ended
+            if not has_ended:
+                has_ended = True
+                lock.release()
 
         if waits:
             asyncio.get_running_loop().call_later(WAITING_TURN, end)

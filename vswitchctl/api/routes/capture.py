@@ -113,7 +113,9 @@ class _CaptureResponse(StreamingResponse):
             stream.close()
             AUDIT.info(
                 "by=%s captured %s filter=%s packets=%d dropped=%d",
-                *map(json.dumps, (scope["state"]["caller"].name, stream.endpoint, self._filter)),
+                json.dumps(scope["state"]["caller"].name),
+                json.dumps(stream.endpoint),
+                json.dumps(self._filter),
                 stream.packets,
                 stream.dropped,
             )

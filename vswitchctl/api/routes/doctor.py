@@ -40,4 +40,5 @@ async def doctor(
     host: HostDep, waiting: WaitingDep, compared: Annotated[tuple[FindingView, ...], Depends(_compare_hosts)]
 ) -> tuple[FindingView, ...]:
     """Diagnose the host. The reply lists each problem with its remedy, and the checks that passed."""
-    return *await in_thread(waiting, host.doctor), *compared
+    own_findings = await in_thread(waiting, host.doctor)
+    return (*own_findings, *compared)

@@ -50,7 +50,8 @@ async def _kinds(
         ),
     ] = None,
 ) -> frozenset[str]:
-    kinds = frozenset(word.strip() for text in kind or () for word in text.split(",") if word.strip())
+    words = ",".join(kind or ()).split(",")
+    kinds = frozenset(word.strip() for word in words if word.strip())
     valid_kinds = sorted({*SUBJECTS, *(event_kind.value for event_kind in EventKind)})
     for name in kinds - set(valid_kinds):
         raise UserError(

@@ -226,7 +226,8 @@ async def flows(
     def answer() -> Response:
         result = flows_of_hosts(request, own, query, after)
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
-        headers |= {} if result.cursor is None else next_link(request, result.cursor)
+        if result.cursor is not None:
+            headers |= next_link(request, result.cursor)
         lines = map(ofctl_line, result.views) if format == "ofctl" else _serialize_flows(result.views, chosen)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)

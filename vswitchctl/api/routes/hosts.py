@@ -49,11 +49,13 @@ def _query_other_hosts(
 def read_others(known: StoredHosts, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
     """Return the state of each remote host. If a host does not reply, use its last known state."""
     parts = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
-    return tuple(
-        view
-        for host, part in parts.items()
-        for view in (_last_known_state(known[host], part) if isinstance(part, VswitchctlError) else part)
-    )
+    views: list[HostView] = []
+    for host, part in parts.items():
+        if isinstance(part, VswitchctlError):
+            views.append(_last_known_state(known[host], part))
+        else:
+            views += part
+    return tuple(views)
 
 
 def _never_connected_hosts(host: Host, known: Set[str]) -> Iterator[HostView]:
@@ -64,32 +66,45 @@ def _never_connected_hosts(host: Host, known: Set[str]) -> Iterator[HostView]:
             topologies_by_host.setdefault(name, []).append(view.name)
     for name, topologies in sorted(topologies_by_host.items()):
         yield HostView(
-            name=name, status=Status.PENDING, reachable=False, topologies=len(topologies),
+            name=name,
+            status=Status.PENDING,
+            reachable=False,
+            topologies=len(topologies),
             reason=(
                 f"topology {topologies[0]} uses this host, but the daemon of the host has never "
-f"connected to the intent database; on that host, write 'host = {name}' into the file "
-f"{config_file.FILE}, then run: vswitchctl restart"
+                f"connected to the intent database; on that host, write 'host = {name}' into the file "
+                f"{config_file.FILE}, then run: vswitchctl restart"
             ),
-        )  # fmt: skip
+        )
 
 
-def _last_known_state(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
-    """Yield the last known state of an unreachable host."""
-    yield HostView(
-        name=host.name, status=Status.STALE, reason=str(error), reachable=False, address=host.address,
-        version=host.version, applied=dict(host.applied), topologies=len(host.applied),
-    )  # fmt: skip
+def _last_known_state(host: StoredHost, error: VswitchctlError) -> HostView:
+    """Return the last known state of an unreachable host."""
+    return HostView(
+        name=host.name,
+        status=Status.STALE,
+        reason=str(error),
+        reachable=False,
+        address=host.address,
+        version=host.version,
+        applied=dict(host.applied),
+        topologies=len(host.applied),
+    )
 
 
 def own_views(host: Host, known: StoredHosts) -> list[HostView]:
     """Return the state of the local host, including its address, database ID and current time."""
     now = time.time()
-    return [
-        view.model_copy(update={"address": row.address, "database": row.database, "time": now})
-        if (row := known.get(view.name)) is not None
-        else view
-        for view in host.inventory.hosts()
-    ]
+    views = []
+    for view in host.inventory.hosts():
+        row = known.get(view.name)
+        if row is None:
+            views.append(view)
+        else:
+            views.append(
+                view.model_copy(update={"address": row.address, "database": row.database, "time": now})
+            )
+    return views
 
 
 def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
@@ -99,8 +114,14 @@ def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
     """
     hosts_by_database = group_hosts_by_cluster({view.name: (view.database, view.address) for view in views})
     for view in views:
-        others = [host for hosts in hosts_by_database.values() if view.name not in hosts for host in hosts]
-        if len(hosts_by_database) < 2 or not any(view.name in hosts for hosts in hosts_by_database.values()):
+        has_database = False
+        others: list[str] = []
+        for hosts in hosts_by_database.values():
+            if view.name in hosts:
+                has_database = True
+            else:
+                others += hosts
+        if len(hosts_by_database) < 2 or not has_database:
             yield view
         else:
             split_reason = (

@@ -35,9 +35,11 @@ def migrations(
 def migration(migration: str, host: HostDep, tenant: TenantDep) -> MigrationView:
     """Return the migration that has this ID."""
     views = host.store.migrations()
-    match = next((view for view in (tenant.views(views) if tenant else views) if view.id == migration), None)
-    if match is None:
-        raise NotFound(
-            f"migration '{migration}' does not exist", "to list the migrations, run: vswitchctl migrations"
-        )
-    return match
+    if tenant:
+        views = tenant.views(views)
+    for view in views:
+        if view.id == migration:
+            return view
+    raise NotFound(
+        f"migration '{migration}' does not exist", "to list the migrations, run: vswitchctl migrations"
+    )

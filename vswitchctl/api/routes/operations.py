@@ -81,7 +81,10 @@ async def _stream_progress(
     deadline = math.inf if wait is None else time.monotonic() + wait
     view = first
     yield view.model_dump_json() + "\n"
-    while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+    while view.state is OperationState.RUNNING:
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
+            break
         view = await _wait_for_change(host, waiting, view, remaining)
         yield view.model_dump_json() + "\n"
 
@@ -98,7 +101,10 @@ async def wait_for_end(
             return host.operations.get(view.id)
         if time.monotonic() >= deadline:
             return await in_thread(waiting, partial(host.operations.get, view.id))
-    while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+    while view.state is OperationState.RUNNING:
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
+            break
         view = await in_thread(
             waiting, partial(_block_until_end, host, view, min(remaining, HEARTBEAT_INTERVAL))
         )
@@ -128,7 +134,10 @@ def _block_until_end(host: Host, seen: OperationView, timeout: float) -> Operati
     Run this function in a worker thread, to keep the load off the asyncio loop.
     """
     deadline = time.monotonic() + timeout
-    while seen.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+    while seen.state is OperationState.RUNNING:
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
+            break
         seen = host.operations.wait(seen.id, seen, remaining)
     return seen
 

@@ -13,6 +13,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep, Write
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Name
 from vswitchctl.model.views.operations import OperationView
@@ -96,7 +97,7 @@ def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
             ),
             "give one line number for each rule, or omit the parameter `lines`",
         )
-    if lines and not source.rpartition(":")[0]:
+    if lines and not split_source(source).file:
         raise UserError(
             "if you set the parameter `lines`, the parameter `source` must contain a file name",
             "give the file name and the line number of the ACL, for example source=web.yaml:30",

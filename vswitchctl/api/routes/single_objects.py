@@ -63,5 +63,5 @@ def _add_route(section: str, noun: str, model: Any) -> None:
     )(entry)
 
 
-for _section, _entry in SECTION_TYPES.items():
-    _add_route(_section, *_entry)
+for _section, (_noun, _model) in SECTION_TYPES.items():
+    _add_route(_section, _noun, _model)

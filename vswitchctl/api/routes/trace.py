@@ -182,11 +182,11 @@ def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batche
 
     names = [peers.host, *watched_peers[:MAX_HOSTS]]
     with ThreadPoolExecutor(len(names)) as threads:
-        started = dict(
-            zip(names, threads.map(lambda name: outcome(partial(start, name)), names), strict=True)
-        )
+        outcomes = threads.map(lambda name: outcome(partial(start, name)), names)
+        started = dict(zip(names, outcomes, strict=True))
     for name in hosts_of_endpoints(host.store.read(), query):
-        if isinstance(error := started.get(name), VswitchctlError) and not isinstance(error, NotFound):
+        error = started.get(name)
+        if isinstance(error, VswitchctlError) and not isinstance(error, NotFound):
             raise error
     streams, missing = settled(started, peers.host)
     missing |= dict.fromkeys(
