@@ -132,15 +132,14 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
         return
     nodes = subject.topology.nodes
     trial_subject = Subject(subject.topology, subject.broken)
-    invalid_keys = {
-        _acl_check_key(placed.node, placed.interface)
-        for placed in _find_representatives(subject.topology)
-        if any(True for _ in check_interface_acls(trial_subject, placed, (*placed.path, "acls")))
-    }
-    for placed in (
-        placed_interfaces(nodes, lambda *pair: _acl_check_key(*pair) in invalid_keys) if invalid_keys else ()
-    ):
-        yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
+    invalid_keys = set()
+    for placed in _find_representatives(subject.topology):
+        issues = check_interface_acls(trial_subject, placed, (*placed.path, "acls"))
+        if next(issues, None) is not None:
+            invalid_keys.add(_acl_check_key(placed.node, placed.interface))
+    if invalid_keys:
+        for placed in placed_interfaces(nodes, lambda node, nic: _acl_check_key(node, nic) in invalid_keys):
+            yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
     yield from _check_linux_bridges(subject)
 
 
@@ -220,7 +219,9 @@ def _reachable_tenants(subject: Subject, placed: PlacedInterface) -> set[str]:
     """Return the tenants that an interface can reach, directly or through its network's router."""
     name = subject.routers.get(placed.interface.network)
     router = subject.topology.routers.get(name or "")
-    return {placed.node.tenant} | (set() if router is None else {router.tenant, *router.connects})
+    if router is None:
+        return {placed.node.tenant}
+    return {placed.node.tenant, router.tenant, *router.connects}
 
 
 def _peer_tenant(subject: Subject, peer: Peer) -> str | None:
@@ -259,9 +260,11 @@ def check_routed_peers(subject: Subject) -> Iterator[Issue]:
     These rules would have to match the MAC address, which routers rewrite.
     """
     routers = subject.routers
+    if not routers:
+        return
     # Remember the valid sources and destinations, so that a large group is not checked for every rule.
     valid_peers = set[Peer]()
-    for name, acl in subject.acls.items() if routers else ():
+    for name, acl in subject.acls.items():
         for number, rule in enumerate(acl):
             if rule.peer in valid_peers:
                 continue

@@ -37,17 +37,16 @@ def unused_policy_notes(topology: Topology, sources: Mapping[str, str]) -> Itera
             remedy = "use the group in 'from' or 'to' of a rule, or remove the group"
             yield _note(topology, sources, ("groups", name), message, remedy)
         elif used_acls.isdisjoint(acls):
-            message = (
-                (
+            if len(acls) == 1:
+                message = (
                     f"group '{name}' appears only in ACL '{acls[0]}', and that ACL is not assigned to any "
                     "interface"
                 )
-                if len(acls) == 1
-                else (
+            else:
+                message = (
                     f"group '{name}' has no effect. The group appears in {len(acls)} ACLs, but none of "
                     "these ACLs is assigned to an interface"
                 )
-            )
             remedy = (
                 "find an ACL that uses the group, and assign that ACL to an interface. Alternatively, "
                 "remove the group and the rules that refer to the group"
@@ -86,7 +85,8 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
         return f"rule {rule.position + 1}{other_acl} ({details})"
 
     # The message can list only a few earlier rules. Prefer the rules that have the opposite action.
-    named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
+    opposite_first = sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))
+    named = sorted(opposite_first[:MAX_NAMED_RULES])
     names = [name_of(rule) for rule in named]
     if len(hidden.hidden_by) > len(named):
         names.append(f"{len(hidden.hidden_by) - len(named)} more")

@@ -58,9 +58,10 @@ def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbe
     Raise KeyError if a port has ACLs but no conntrack zone, because the port would not be filtered.
     """
     acls, without_zone = interfaces
-    for _, end in ports if without_zone else ():
-        if end in without_zone:
-            raise KeyError(end)
+    if without_zone:
+        for _, end in ports:
+            if end in without_zone:
+                raise KeyError(end)
     return acls
 
 

@@ -37,7 +37,10 @@ def local_links(
     links = {}
     for name in names:
         neighbours = set(_routed_neighbours(topology, name))
-        addresses = (text for server in servers if server.network in neighbours for text in server.ip)
+        addresses: list[str] = []
+        for server in servers:
+            if server.network in neighbours:
+                addresses += server.ip
         network = topology.networks[name]
         subnets = remove_covered_terms(address_term(address_range(text)) for text in network.subnets)
         links[name] = LocalLink(
@@ -48,7 +51,7 @@ def local_links(
             tuple(remove_covered_terms(address_term(host_range(text)) for text in addresses)),
             mac_number(topology.gateway_mac(name)) if network.gateway else None,
         )
-    return {bridge: tuple(links[name] for name in sorted(some)) for bridge, some in filtered.items()}
+    return {bridge: tuple(links[name] for name in sorted(used)) for bridge, used in filtered.items()}
 
 
 def _routed_neighbours(topology: Topology, name: str) -> Iterator[str]:
@@ -57,8 +60,11 @@ def _routed_neighbours(topology: Topology, name: str) -> Iterator[str]:
     They share a router with the network, or belong to its tenant, which may route in a VM.
     """
     tenant = topology.networks[name].tenant
-    routers = (networks_of(router) for router in topology.routers.values())
-    routed = {other for networks in routers if name in networks for other in networks}
+    routed = set[str]()
+    for router in topology.routers.values():
+        networks = networks_of(router)
+        if name in networks:
+            routed.update(networks)
     for other, network in topology.networks.items():
         if other != name and (other in routed or network.tenant == tenant):
             yield other

@@ -112,7 +112,7 @@ class AclSets:
                 or (layout_changed and self._has_outdated_peers(topology, cached))
                 or not conjunctions.take(cached.conjunctions)
             ):
-                cached = self._set(topology, names, inputs, rule_places, conjunctions)
+                cached = self._compile_set(topology, names, inputs, rule_places, conjunctions)
             sets[names] = cached
         self._sets = sets
         acl_sets = tuple(cached.acl_set for cached in sets.values())
@@ -127,12 +127,12 @@ class AclSets:
             for inputs, compiled in cached.rules.values()
         )
 
-    def _set(
+    def _compile_set(
         self,
         topology: Topology,
         names: Names,
         made_of: tuple[object, ...],
-        standing: tuple[tuple[int, ...], ...],
+        rule_places: tuple[tuple[int, ...], ...],
         conjunctions: HashedNumberAllocator,
     ) -> _CachedSet:
         """Compile a list of ACLs into a rule set. Reuse each cached rule whose inputs have not changed."""
@@ -141,7 +141,7 @@ class AclSets:
         groups = dict[str, Group | None]()
         conjunction_ids = set[int]()
         is_collision_free = True
-        for rank, (name, numbers) in enumerate(zip(names, standing, strict=True)):
+        for rank, (name, numbers) in enumerate(zip(names, rule_places, strict=True)):
             for rule, place in zip(topology.acls[name], numbers, strict=True):
                 number = conjunctions.of(*names, name, place)
                 conjunction_ids.add(number)
@@ -177,7 +177,8 @@ class AclSets:
         if cached is None or cached[0] is not group:
             link_local = _link_local_terms(topology, peer, self._tags) if denies else ()
             terms = remove_covered_terms((*peer_terms(topology, peer), *link_local))
-            self._peers[peer, denies] = cached = group, tuple(terms)
+            cached = group, tuple(terms)
+            self._peers[peer, denies] = cached
         return cached[1]
 
 

@@ -54,11 +54,14 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     for family in rule.families_apart:
         peers = 1 if rule.peers is None else sum(peer_families[version] for version in {0, family})
         ports = len(rule.ports) if rule.ports else 1
-        flows += ports if rule.dns_names else 0  # These flows look up the names.
+        if rule.dns_names:
+            flows += ports  # These flows look up the names.
         needs_conjunction = peers > 1 and ports > 1
         conjunctive |= needs_conjunction
         flows += peers + ports if needs_conjunction else peers * ports * verdicts
-    return flows + conjunctive * verdicts + len(rule.dns_names)
+    if conjunctive:
+        flows += verdicts
+    return flows + len(rule.dns_names)
 
 
 def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[AclCost, ...]:

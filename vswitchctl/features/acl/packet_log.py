@@ -91,7 +91,7 @@ class AclLog:
         self._rules: dict[int, _LoggingRule] = {}
         self._rates: dict[tuple[int, bytes, str], _TokenBucket] = {}
         self.journal = journal or Journal()
-        self._last = 0
+        self._last_line = 0
 
     def note(self, packet: PacketIn) -> tuple[PacketOut, ...]:
         """Log a packet that matched an ACL rule, and send no reply. The packet-in thread calls this."""
@@ -110,9 +110,9 @@ class AclLog:
 
         If that line does not exist yet, assume that the daemon has restarted and return all lines.
         """
-        if after > self._last:
+        if after > self._last_line:
             after = 0
-        self.journal.wait(lambda: self._last > after, timeout)
+        self.journal.wait(lambda: self._last_line > after, timeout)
         lines = (_line_from_event(event) for event in self.journal.of_acls())
         return tuple(line for line in lines if line.number > after)
 
@@ -124,7 +124,8 @@ class AclLog:
             LOG.debug("cannot read the intent database, so the ACL log uses the cached rules: %s", error)
         else:
             if intent is not self._intent:
-                self._intent, self._rules = intent, _logged_rules(intent)
+                self._rules = _logged_rules(intent)
+                self._intent = intent
                 self._rates = {key: rate for key, rate in self._rates.items() if key[0] in self._rules}
         return self._rules.get(number)
 
@@ -135,7 +136,7 @@ class AclLog:
         return holder if holder and holder.interface and holder.owner.topology == name else NO_HOLDER
 
     def _write(self, logged: _LoggingRule, holder: Holder, packet: PacketIn, left_out: int) -> None:
-        number = self._last + 1
+        number = self._last_line + 1
         topology = logged.topology.name
         fields: dict[str, FieldValue] = {
             "line": number, "acl": logged.acl, "rule": logged.number, "verdict": logged.rule.action,
@@ -148,7 +149,7 @@ class AclLog:
         interface = logged.topology.interface(holder.interface)
         if interface is not None and interface.audit:
             fields["audit"] = True
-        self._last = number
+        self._last_line = number
         entity = Section.ACLS.id(logged.acl)
         event = NewEvent(EventKind.ACL_LOG, _format_message(fields), topology, entity, fields)
         self.journal.record_all((event,), packet.share)
@@ -157,9 +158,11 @@ class AclLog:
 
 
 def _format_message(fields: Mapping[str, FieldValue]) -> str:
-    return (
+    template = (
         "rule {rule} of ACL {acl} matched a packet ({verdict} {direction}) on interface {interface}: {packet}"
-    ).format_map(fields) + (" (audit mode, not enforced)" if fields.get("audit") else "")
+    )
+    note = " (audit mode, not enforced)" if fields.get("audit") else ""
+    return template.format_map(fields) + note
 
 
 def _line_from_event(event: EventView) -> AclLogLine:

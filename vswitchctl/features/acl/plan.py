@@ -13,12 +13,12 @@ from vswitchctl.topology.similar_names import list_some
 
 def _audited_names(topology: Topology) -> set[str]:
     """Return the interfaces and port groups for which the file declares audit mode."""
-    return set(audited_interfaces(topology)) | {
-        f"port group {network_name}/{name}"
-        for network_name, network in topology.networks.items()
-        for name, group in network.portgroups.items()
-        if group.audit
-    }
+    names = set(audited_interfaces(topology))
+    for network_name, network in topology.networks.items():
+        for name, group in network.portgroups.items():
+            if group.audit:
+                names.add(f"port group {network_name}/{name}")
+    return names
 
 
 def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterator[str]:
@@ -29,7 +29,8 @@ def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterato
         return
     audited_before = _audited_names(stored.declared)
     removed_hosts = stored.hosts - set(topology.hosts or [stored.home])
-    if removed_hosts and (continued := audited & audited_before):
+    continued = audited & audited_before
+    if removed_hosts and continued:
         yield (
             f"the audit records of {list_some(sorted(continued))} lose the traffic that was recorded on "
             f"{list_some(sorted(removed_hosts))}, which the file no longer lists. Save the output of "

@@ -13,11 +13,10 @@ def rule_words(rule: Rule) -> str:
     if rule.icmp_type is not None:
         words.append(f"type {rule.icmp_type}")
     for kind, name in rule.peer.named.items():
-        words += [
-            "from" if rule.direction == "in" else "to",
-            *(() if kind in ("cidr", "dns") else (kind,)),
-            name,
-        ]
+        words.append("from" if rule.direction == "in" else "to")
+        if kind not in ("cidr", "dns"):
+            words.append(kind)
+        words.append(name)
     if not rule.stateful:
         words.append("stateless")
     return " ".join(words)

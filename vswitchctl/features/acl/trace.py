@@ -71,7 +71,9 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
         return stage
     text = f"{stage.text}; {end} is in audit mode, so its ACLs are not enforced"
     if any(leads_to(context.walk.steps[number], AUDIT_KEY) for number in steps):
-        rule = f"rule {stage.rule} of ACL {stage.entity.rpartition('/')[2]}" if stage.rule else "the ACLs"
+        rule = "the ACLs"
+        if stage.rule:
+            rule = f"rule {stage.rule} of ACL {split_entity(stage.entity).last_part}"
         text = f"{rule} would deny the packet, but {end} is in audit mode, so the packet passes"
         text += f" ({stage.source})" if stage.source else ""
     return stage.model_copy(update={"text": text})
@@ -137,27 +139,24 @@ def _explain_drop(drop: Drop) -> Decision:
     walk = drop.walk
     last = drop.last
     path = walk.way_to(last)
-    number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
+    acl_steps = [index for index in path if walk.steps[index].table in ACL_TABLES]
+    number = acl_steps[-1] if acl_steps else last
     step = walk.steps[number]
     # To reject a packet, the switch sends a packet-in from one of the COMMIT_TABLES.
     # Ignore packet-ins from the ACL_TABLES, because those are only for logging.
-    actions = [
-        action
-        for index in path
-        if walk.steps[index].table in COMMIT_TABLES
-        for action in walk.steps[index].actions
-    ]
+    actions: list[str] = []
+    for index in path:
+        if walk.steps[index].table in COMMIT_TABLES:
+            actions += walk.steps[index].actions
     rejects = walk.steps[last].table in COMMIT_TABLES and any(map(_REJECTS.search, actions))
     cause = origins.owner(step)
     verdict: Verdict = "blocked"
     if cause and Section.ACLS.has(cause[0].entity) and cause[1]:
         verdict = "rejected" if rejects else "blocked"
         return Decision(verdict, f"{verdict} by {origins.rule_words(*cause)}", number)
-    entering = next(
-        (index for index in reversed(path[: path.index(number)]) if walk.steps[index].table in CT_TABLES),
-        None,
-    )
-    guarded = origins.owner(walk.steps[entering]) if entering is not None else None
+    earlier_steps = path[: path.index(number)]
+    conntrack_steps = [index for index in earlier_steps if walk.steps[index].table in CT_TABLES]
+    guarded = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
     guarded = guarded or origins.names.guarded(step.bridge, walk.zone)
     end = split_entity(guarded[0].entity).name if guarded else step.bridge
     line = origins.line(guarded[0]) if guarded else ""

@@ -99,9 +99,8 @@ class AclCounterService:
         last_pass = self._loop.snapshot().last_pass
         for bridge, spec in sorted(last_pass.desired.ovs.bridges.items()):
             if spec.owner.topology in topologies:
-                for cookie, (packet_count, byte_count) in (
-                    self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES).items()
-                ):
+                counts = self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES)
+                for cookie, (packet_count, byte_count) in counts.items():
                     packets[cookie] += packet_count
                     byte_counts[cookie] += byte_count
         return {cookie: (packets[cookie], byte_counts[cookie]) for cookie in packets}

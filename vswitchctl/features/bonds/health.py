@@ -38,9 +38,11 @@ class LacpNegotiations(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         remote_loops = () if self._loop.remote is None else self._loop.remote.loops()
         passes = (after, *(loop.snapshot().last_pass for loop in remote_loops))
-        self.record(
-            {key: bond for last_pass in passes if last_pass.ovs for key, bond in last_pass.ovs.bonds.items()}
-        )
+        bonds: dict[PortKey, BondState] = {}
+        for last_pass in passes:
+            if last_pass.ovs:
+                bonds.update(last_pass.ovs.bonds)
+        self.record(bonds)
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
         """Record when each bond member's link came up, which starts its grace period for LACP.
@@ -49,12 +51,16 @@ class LacpNegotiations(Watcher):
         """
         now = time.monotonic()
         with self._lock:
-            self._up_since = {
-                (key, member.name): -inf if member.partner else self._up_since.get((key, member.name), now)
-                for key, bond in bonds.items()
-                for member in bond.members
-                if member.up and member.partner is not None
-            }
+            up_since = {}
+            for key, bond in bonds.items():
+                for member in bond.members:
+                    if not member.up or member.partner is None:
+                        continue
+                    if member.partner:
+                        up_since[key, member.name] = -inf
+                    else:
+                        up_since[key, member.name] = self._up_since.get((key, member.name), now)
+            self._up_since = up_since
 
     def is_negotiating(self, bond: PortKey, member: str) -> bool:
         """Check whether a bond member came up so recently that it may still find its LACP partner."""
@@ -87,14 +93,13 @@ def judge_bond(
         return view(health=Health.DEGRADED, reason=". ".join(sentences))
     if refused:
         # A bond without an LACP partner works as active-backup (lacp-fallback-ab, ovs-vswitchd.conf.db(5)).
+        is_backup = len(without_partner) == len(states)
+        effect = "only one member carries traffic" if is_backup else "the bond has lost capacity"
         return view(
             health=Health.DEGRADED,
             reason=(
-                f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so only "
-                "one member carries traffic"
-                if len(without_partner) == len(states)
-                else f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so "
-                "the bond has lost capacity"
+                f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so "
+                f"{effect}"
             ),
             remedy=f"{LACP_REMEDY[0].upper()}{LACP_REMEDY[1:]}.",
         )

@@ -15,12 +15,14 @@ def _member_rows(last: Pass, _health: Sequence[HealthView]) -> list[Row]:
     if last.ovs is None:
         return []
     ports = last.ovs.owned.ports
-    return [
-        ((*ports[key].owner, member.name), float(member.up and member.partner is not False))
-        for key, bond in sorted(last.ovs.bonds.items())
-        if key in ports
-        for member in bond.members
-    ]
+    rows: list[Row] = []
+    for key, bond in sorted(last.ovs.bonds.items()):
+        if key not in ports:
+            continue
+        for member in bond.members:
+            works = member.up and member.partner is not False
+            rows.append(((*ports[key].owner, member.name), float(works)))
+    return rows
 
 
 HOOKS = MetricsHooks(gauges=(FeatureGauge(metric_families.BOND_MEMBER_UP, _member_rows),))

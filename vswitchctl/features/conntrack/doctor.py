@@ -82,7 +82,7 @@ def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[FindingView]:
 def _check_connection_limits(host: RunningHost) -> Iterator[FindingView]:
     """Warn of each interface that has reached its limit of connections, and of problems with the limits."""
     holders = find_zone_owners(host.intent, host.name)
-    needs_limits = host.connection_limits != "off" and len({one.tenant for one in holders.values()}) > 1
+    needs_limits = host.connection_limits != "off" and len({holder.tenant for holder in holders.values()}) > 1
     for datapath in bridge_by_datapath(host.desired.ovs.bridges):
         limits = ZoneLimits(datapath, host.appctl)
         try:

@@ -22,6 +22,17 @@ class _Forward(NamedTuple):
     ports: tuple[int, int]
     targets: tuple[Target | None, ...]
 
+    def leads_to(self, outer_port: int, inner_address: int, inner_port: int) -> bool:
+        """Check whether the forward may translate an outside port to this inside address and port."""
+        first, last = self.ports
+        if not first <= outer_port <= last:
+            return False
+        return any(
+            destination
+            and (destination.address, destination.port or outer_port) == (inner_address, inner_port)
+            for destination in self.targets
+        )
+
 
 class Translations(NamedTuple):
     """The NAT rules of one router. `floating` maps each floating IP to its inside address."""
@@ -57,17 +68,12 @@ class Translations(NamedTuple):
         may_use_pool = control_port is not None or "dst" not in connection.translated
         if may_use_pool and address in (self.pool or ()) and inside_address not in self.floating.values():
             return True
-        return any(
-            (forward.protocol, forward.address) == (connection.protocol, address)
-            and forward.ports[0] <= port <= forward.ports[1]
-            and any(
-                destination
-                and (destination.address, destination.port or port) == (inside_address, inner_port)
-                for destination in forward.targets
-            )
-            for forward in self.forwards
-            for port, inner_port in ports
-        )
+        for forward in self.forwards:
+            if (forward.protocol, forward.address) != (connection.protocol, address):
+                continue
+            if any(forward.leads_to(port, inside_address, inner_port) for port, inner_port in ports):
+                return True
+        return False
 
 
 def _control_port(connection: Connection) -> int | None:

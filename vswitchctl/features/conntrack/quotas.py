@@ -17,8 +17,9 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.topology.queries.number_holders import HostZones
 
 TENANT_DIVISOR = 2
+"""A tenant may use half of the conntrack table."""
 INTERFACE_DIVISOR = 8
-"""A tenant may use half of the conntrack table, and a single interface may use an eighth."""
+"""A single interface may use an eighth of the conntrack table."""
 
 MAX_BASE_WEIGHT = 256
 BASE_WEIGHT_DIVISOR = 8

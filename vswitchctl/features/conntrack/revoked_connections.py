@@ -79,10 +79,10 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
         if before is None or not changed.isdisjoint(acls):
             affected.update(ends)
         elif not same_peers:
-            old_interfaces = ((zone, end, before.interface(end)) for zone, end in ends.items())
-            affected.update(
-                (zone, end) for zone, end, old in old_interfaces if old is None or old.enforced_acls != acls
-            )
+            for zone, end in ends.items():
+                old = before.interface(end)
+                if old is None or old.enforced_acls != acls:
+                    affected[zone] = end
     return affected
 
 
@@ -222,23 +222,25 @@ class RevokedConnections(Worker, Watcher):
                     break
 
     def _end_translated(self, stored: Stored, before: Topology | None) -> None:
-        changed = changed_translations(before, stored.topology)
-        routers = {
-            stored.zones[Section.ROUTERS.id(name)]: (name, translations) for name, translations in changed
-        }
+        routers = {}
+        for name, translations in changed_translations(before, stored.topology):
+            routers[stored.zones[Section.ROUTERS.id(name)]] = name, translations
         if not routers or not nodes_at(stored, self._loop.host):
             return
-        for datapath, bridge in bridge_by_datapath(
-            self._loop.snapshot().last_pass.desired.ovs.bridges
-        ).items():
+        bridges = self._loop.snapshot().last_pass.desired.ovs.bridges
+        for datapath, bridge in bridge_by_datapath(bridges).items():
             table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)
             for connection in dump_connections(routers, datapath, self._appctl):
-                if connection.zone in routers and not routers[connection.zone][1].has(connection):
+                if connection.zone not in routers:
+                    continue
+                _, translations = routers[connection.zone]
+                if not translations.has(connection):
                     ended[connection.zone].append(connection)
             for zone, connections in ended.items():
                 table.end(zone, connections)
-                log_context = about(Owner(stored.topology.name, Section.ROUTERS.id(routers[zone][0])))
+                name, _ = routers[zone]
+                log_context = about(Owner(stored.topology.name, Section.ROUTERS.id(name)))
                 LOG.info(
                     "ended %d connections that used an outdated NAT translation",
                     len(connections),

@@ -33,9 +33,8 @@ class SmallFragments(HostSetting[str, bool]):
     def read(self, wanted: Mapping[str, bool], inputs: SettingInputs) -> Mapping[str, bool]:
         try:
             return {} if wanted and has_default_fragment_size(self._appctl) else wanted
-        except (
-            UserError
-        ):  # The datapath is missing, so the reconcile pass reports that its bridge has failed.
+        except UserError:
+            # The datapath is missing, so the reconcile pass reports that its bridge has failed.
             return wanted
 
     def apply(self, difference: Mapping[str, bool | None], inputs: SettingInputs) -> dict[str, Problem]:

@@ -19,19 +19,21 @@ from vswitchctl.runtime.logs import about
 LOG = logging.getLogger(__name__)
 
 CROWDED = 1 / 2
+"""The kernel's limits begin when this part of its table is in use."""
 RELIEVED = 3 / 8
-"""The kernel's limits begin when this part of its table is in use, and end below the second part."""
+"""The kernel's limits end when less than this part of its table is in use."""
 
 FASTEST_FILL_RATE = 1_000_000
+"""The highest number of new connections per second for which the checks are frequent enough."""
 MAX_OVERSHOOT = 1 / 8
-"""At this many new connections per second, the table grows by this part beyond `CROWDED` before a check."""
+"""At `FASTEST_FILL_RATE`, the table grows by this part beyond `CROWDED` before a check."""
 
 MIN_CHECK_INTERVAL = 0.02
 MAX_CHECK_INTERVAL = 1.0
 
 NEARLY_FULL = 7 / 8
 EXCESSIVE = 3 / 4
-"""If the table is nearly full, a tenant that holds more than the second part of it loses entries."""
+"""If the table is `NEARLY_FULL`, a tenant that holds more than this part of it loses entries."""
 
 CENSUS_PAUSE_FACTOR: Final = 10
 """After the daemon has listed a nearly full table, it waits this many times as long before the next list."""
@@ -66,7 +68,8 @@ class StandingLimits:
         self, entries: int, owners: Mapping[int, Holder], earlier: Mapping[int, int]
     ) -> dict[int, ZoneCount]:
         """Divide a number of entries among the zones. With 0 entries, remove all limits."""
-        counts = self._counts = self._limits.read(self._limited | owners.keys())
+        counts = self._limits.read(self._limited | owners.keys())
+        self._counts = counts
         new_limits = calculate_zone_limits(
             entries,
             _tenants(owners),
@@ -105,7 +108,8 @@ class LimitsOnDemand(StandingLimits):
 
     def __init__(self, limits: ZoneLimits) -> None:
         super().__init__(limits)
-        self._is_shared = self._is_crowded = False
+        self._is_shared = False
+        self._is_crowded = False
         self._earlier: Mapping[int, int] = {}
         self._shrinking: dict[int, int] = {}
         self._next_census = 0.0
@@ -141,7 +145,8 @@ class LimitsOnDemand(StandingLimits):
 
     def leave(self, owners: Mapping[int, Holder]) -> None:
         if len(set(_tenants(owners).values())) > 1 and not self._is_crowded:
-            self._begin(table := self._limits.table(), owners)
+            table = self._limits.table()
+            self._begin(table, owners)
             self._divide(_rest(table), owners, self._earlier)
 
     def _begin(self, table: int, owners: Mapping[int, Holder]) -> None:

@@ -42,14 +42,16 @@ class ConnectionFilter:
         if self._state is not None and self._state not in connection.state.split("/"):
             return False
         sides = connection.original, connection.reply
-        if self._port is not None and not (
-            connection.protocol in PROTOCOLS_WITH_PORTS
-            and any(self._port in (side.source_port, side.destination_port) for side in sides)
-        ):
-            return False
+        if self._port is not None:
+            if connection.protocol not in PROTOCOLS_WITH_PORTS:
+                return False
+            if not any(self._port in (side.source_port, side.destination_port) for side in sides):
+                return False
         network = self._network
-        return network is None or any(
-            ip_address(text) in network for side in sides for text in (side.source, side.destination)
+        if network is None:
+            return True
+        return any(
+            ip_address(side.source) in network or ip_address(side.destination) in network for side in sides
         )
 
 
@@ -139,8 +141,9 @@ class ConnectionService:
         matches = list(self._find_connections(names, query))
         bridges = bridge_by_datapath(names.bridges)
         zones = sorted(zone_users(names, query)) if query.whole_zones else []
-        for bridge in bridges.values() if zones else ():
-            self._openflow.flush_zones(bridge, zones)
+        if zones:
+            for bridge in bridges.values():
+                self._openflow.flush_zones(bridge, zones)
         by_datapath: dict[str, list[Connection]] = defaultdict(list)
         for datapath, _, match in matches:
             if match.endable and match.zone not in zones:
@@ -181,8 +184,9 @@ class ConnectionService:
 def _topologies_by_datapath(names: HostNames) -> dict[str, set[str]]:
     """Map each datapath type to the topologies that use it. Each datapath has its own conntrack table."""
     topologies: dict[str, set[str]] = defaultdict(set)
-    for spec in (spec for spec in names.bridges.values() if not spec.far):
-        topologies[spec.datapath_type].add(spec.owner.topology)
+    for spec in names.bridges.values():
+        if not spec.far:
+            topologies[spec.datapath_type].add(spec.owner.topology)
     return dict(sorted(topologies.items()))
 
 

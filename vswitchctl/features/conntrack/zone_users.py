@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import NotFound
 from vswitchctl.features.lan.shared_routers import shared_routers
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.connections import ConnectionQuery
@@ -55,9 +55,8 @@ class ZoneUser:
     @cached_property
     def source(self) -> str | None:
         sources = self.stored.sources
-        return sources.get(Section.INTERFACES.id(self.end)) or sources.get(
-            Section.NODES.id(split_end(self.end).node)
-        )
+        node = split_end(self.end).node
+        return sources.get(Section.INTERFACES.id(self.end)) or sources.get(Section.NODES.id(node))
 
     def direction(self, connection: Connection) -> Literal["in", "out", ""]:
         if connection.original.source in self.addresses:
@@ -103,16 +102,17 @@ def translating_routers(
                 continue
             is_active = name not in shared or translates(topology.name, router.outside or "")
             floating = set(find_floating_ips_without_forwards(topology, router).values())
-            users = (
-                ZoneUser(stored, end, zone, name)
-                for end, interface in topology.endpoints().items()
-                if interface.network in router.networks
-                if (is_active and end not in floating)
-                or (end in floating and split_end(end).node in local_nodes)
-            )
-            selected = {
-                address: user for user in users if _matches_query(user, query) for address in user.addresses
-            }
+            selected: dict[str, ZoneUser] = {}
+            for end, interface in topology.endpoints().items():
+                if interface.network not in router.networks:
+                    continue
+                # A floating IP is translated on the host of its target, and the rest on the active host.
+                is_translated_here = split_end(end).node in local_nodes if end in floating else is_active
+                if not is_translated_here:
+                    continue
+                user = ZoneUser(stored, end, zone, name)
+                if _matches_query(user, query):
+                    selected |= dict.fromkeys(user.addresses, user)
             if selected:
                 routers[zone] = TranslatingRouter(stored, selected)
     return routers
@@ -154,13 +154,13 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
 
 def _is_named(user: ZoneUser, text: str, *names: str) -> bool:
     """Check whether `text` refers to one of `names`, in the form NAME or TOPOLOGY/NAME."""
-    topology, slash, name = text.rpartition("/")
-    return name in names and (not slash or topology == user.stored.topology.name)
+    topology, name = split_qualified_name(text)
+    return name in names and ("/" not in text or topology == user.stored.topology.name)
 
 
 def _untracked_interface_error(names: HostNames, text: str) -> NotFound:
     """Return the error for an interface that does not exist, or has no tracked connections on this host."""
-    name = text.rpartition("/")[2]
+    name = split_qualified_name(text).name
     ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
     if any(name in (end, split_end(end).node) for end in ends):
         return NotFound(

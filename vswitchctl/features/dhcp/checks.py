@@ -45,13 +45,14 @@ def check_server_settings(subject: Subject) -> Iterator[Issue]:
 
 def check_server_conflicts(subject: Subject) -> Iterator[Issue]:
     """Report endpoints that use the DHCP server's IP address or run a competing DHCP server."""
-    is_routed_by_address: dict[tuple[str, AnyAddress], bool] = {
-        (name, server.address): server.routed
-        for name, network in subject.topology.networks.items()
-        if network.dhcp is not None
-        for server in service_addresses(subject.topology, name)
-    }
-    for placed in subject.interfaces_and_groups if is_routed_by_address else ():
+    is_routed_by_address: dict[tuple[str, AnyAddress], bool] = {}
+    for name, served in subject.topology.networks.items():
+        if served.dhcp is not None:
+            for server in service_addresses(subject.topology, name):
+                is_routed_by_address[name, server.address] = server.routed
+    if not is_routed_by_address:
+        return
+    for placed in subject.interfaces_and_groups:
         interface = placed.interface
         for text in interface.ip:
             address = ip_interface(text).ip
@@ -77,12 +78,10 @@ def check_server_conflicts(subject: Subject) -> Iterator[Issue]:
 
 def check_uplink_address_conflicts(subject: Subject) -> Iterator[Issue]:
     """Warn if the DHCP server's automatic IP address could conflict with a device on a physical LAN."""
-    uplink_networks = {
-        network
-        for node in subject.topology.nodes.values()
-        if isinstance(node, Uplink)
-        for network in (node.network, *node.trunk)
-    }
+    uplink_networks = set[str | None]()
+    for node in subject.topology.nodes.values():
+        if isinstance(node, Uplink):
+            uplink_networks.update((node.network, *node.trunk))
     for name, network in subject.topology.networks.items():
         if network.dhcp is None or network.dhcp.address is not None or name not in uplink_networks:
             continue

@@ -65,7 +65,9 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
             subnets[network.tenant] += network.subnets
     spans_of = cache(lambda tenant: SpanSet(map(Span.of, subnets[tenant])))
     for name, network in subject.topology.networks.items():
-        for resolver in network.dhcp.resolvers if network.dhcp else ():
+        if not network.dhcp:
+            continue
+        for resolver in network.dhcp.resolvers:
             if resolver != "host" and spans_of(network.tenant).overlapping(Span.of(resolver)):
                 example = "IPV4_ADDRESS" if ":" in resolver else resolver
                 yield Issue(

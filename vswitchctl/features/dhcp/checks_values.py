@@ -77,16 +77,13 @@ def _check_keys(
         if name not in replies:
             replies[name] = NetworkReplies(topology, name, network.mtu)
         yield from _check_options(path, settings)
-        for issue in (
+        longest_name = MAX_LABEL_LENGTH if network.libvirt is not None else name_length
+        issues = [
             *_check_timers(path, network, settings),
             *_check_default_route(path, network, settings),
-            *_check_room(
-                path,
-                replies[name],
-                settings,
-                MAX_LABEL_LENGTH if network.libvirt is not None else name_length,
-            ),
-        ):
+            *_check_room(path, replies[name], settings, longest_name),
+        ]
+        for issue in issues:
             # Interfaces inherit the network's settings, so skip issues already reported for the network.
             if (name, issue.message) not in reported:
                 yield issue
@@ -181,20 +178,21 @@ def _check_room(
     if reply.lacks_routes:
         message = "clients cannot receive all routes, because one DHCP option holds only about 30 routes"
         yield Issue(path, message, _FEWER_ROUTES_REMEDY)
-    elif number := replies.first_without_room(reply, _SHORT_NAME_LENGTH, with_fqdn=False):
-        yield Issue(
-            path, f"a standard DHCP reply of 576 bytes has no room for {_describe_option(number)}", remedy
-        )
-    elif number := replies.first_without_room(reply, name_length, with_fqdn=True):
+        return
+    number = replies.first_without_room(reply, _SHORT_NAME_LENGTH, with_fqdn=False)
+    if number:
+        message = f"a standard DHCP reply of 576 bytes has no room for {_describe_option(number)}"
+        yield Issue(path, message, remedy)
+        return
+    number = replies.first_without_room(reply, name_length, with_fqdn=True)
+    if number:
         message = (
-            "a standard DHCP reply of 576 bytes may have no room for "
-            f"{_describe_option(number)} if the reply also "
-            "contains the client's full name"
+            f"a standard DHCP reply of 576 bytes may have no room for {_describe_option(number)} if the "
+            "reply also contains the client's full name"
         )
         yield Issue(path, message, remedy, "warning")
 
 
 def _describe_option(number: int) -> str:
-    return {option.ROUTES: "the routes", option.DOMAIN_SEARCH: "the search domain"}.get(
-        number, f"option {number}"
-    )
+    names = {option.ROUTES: "the routes", option.DOMAIN_SEARCH: "the search domain"}
+    return names.get(number, f"option {number}")

@@ -58,7 +58,9 @@ def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]
     """
     places = set[tuple[str, str]]()
     has_dhcp = any(network.dhcp is not None for network in topology.networks.values())
-    for link in here.links if has_dhcp else ():
+    if not has_dhcp:
+        return
+    for link in here.links:
         for end, bridge_name in link.ways:
             interface = topology.interface(end)
             bridge = here.nodes.get(bridge_name)
@@ -76,7 +78,10 @@ def switch_service(topology: Topology, network: str, tag: int, ofport: int, owne
     addresses = service_addresses(topology, network)
     mac = mac_number(topology.service_mac(network))
     return SwitchService(
-        *(owner, tag, ofport, mac),
+        owner,
+        tag,
+        ofport,
+        mac,
         tuple(
             ServedAddress(server.address.version, int(server.address), server.routed) for server in addresses
         ),
@@ -95,9 +100,7 @@ def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None
     topology = builder.topology
     for network, bridge, namespace in places:
         owner = Owner(topology.name, Section.NETWORKS.id(network))
-        link = Owner(
-            topology.name, Section.NETWORKS.part(network, bridge)
-        )  # Each veth pair needs its own ID.
+        link = Owner(topology.name, Section.NETWORKS.part(network, bridge))  # Each veth pair has its own ID.
         addresses = frozenset(map(str, service_addresses(topology, network)))
         mtu = builder.mtus[network]
         mac = topology.service_mac(network)

@@ -73,10 +73,9 @@ def compile_changed_services(
     }
     files = {}
     for name, together in served.items():
+        part, _ = clients[name]
         reserved = {network: clients[network][1] for network in together}
-        files[name] = items.get_group(
-            name, _DnsmasqFiles, clients[name][0], name, mtus[name], reserved, together
-        )
+        files[name] = items.get_group(name, _DnsmasqFiles, part, name, mtus[name], reserved, together)
     return {
         place.namespace: ServiceSpec(
             Owner(topology.name, Section.NETWORKS.id(place.network)),
@@ -97,11 +96,11 @@ def _network_clients(
     """Return a copy of the topology with only one network's nodes, and that network's DHCP reservations."""
     part = topology.model_copy(update={"nodes": {name: node for name, _, node in members}})
     entries = []
-    for name, interface, node in members if topology.networks[network].dhcp is not None else ():
-        end = f"{name}:{interface}"
-        entries.append(
-            items.get(end, build_reservation, end, node.interfaces[interface], part.endpoint_mac(end))
-        )
+    if topology.networks[network].dhcp is not None:
+        for name, interface, node in members:
+            end = f"{name}:{interface}"
+            mac = part.endpoint_mac(end)
+            entries.append(items.get(end, build_reservation, end, node.interfaces[interface], mac))
     return part, with_unique_names(entries)
 
 
@@ -155,17 +154,27 @@ class _DnsmasqFiles:
             )
             for reservation in own_reservations
         )
-        self.names = "".join(
-            items.get((entry.end, domain), _hosts_lines, entry, domain, network_name == name)
-            for network_name, domain in domains.items()
-            for entry in known.get(network_name, ())
-            if entry.name
-        )
+        records = []
+        for network_name, domain in domains.items():
+            is_own = network_name == name
+            for entry in known.get(network_name, ()):
+                if entry.name:
+                    records.append(items.get((entry.end, domain), _hosts_lines, entry, domain, is_own))
+        self.names = "".join(records)
         self.settings = _join_lines(
             [
                 f"# {Owner(topology.name, Section.NETWORKS.id(name)).text}",
-                *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
-                *("leasefile-ro", "dhcp-lease-max=65536", "quiet-dhcp", "quiet-dhcp6", "quiet-ra"),
+                "no-resolv",
+                "no-hosts",
+                "no-poll",
+                "domain-needed",
+                "no-ping",
+                "dhcp-authoritative",
+                "leasefile-ro",
+                "dhcp-lease-max=65536",
+                "quiet-dhcp",
+                "quiet-dhcp6",
+                "quiet-ra",
                 # Make dnsmasq ignore DHCP client identifiers in lease lookups, as clients can forge them.
                 "dhcp-ignore-clid",
                 # Ignore host names from DHCP clients, so that a client cannot register an arbitrary name.
@@ -173,8 +182,10 @@ class _DnsmasqFiles:
                 # Do not forward reverse lookups of private addresses to the host's resolvers.
                 # Reverse lookups could reveal the site's internal host names to tenants.
                 "bogus-priv" if "host" in options.resolvers else "",
-                *(f"interface={DEVICE}", "except-interface=lo", "bind-dynamic"),
-                *([f"server=127.0.0.1#{RELAY_PORT}"] if options.resolvers else []),
+                f"interface={DEVICE}",
+                "except-interface=lo",
+                "bind-dynamic",
+                f"server=127.0.0.1#{RELAY_PORT}" if options.resolvers else "",
                 f"domain={domains[name]}",
                 *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
                 *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
@@ -202,18 +213,19 @@ def _join_lines(lines: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in lines if line)
 
 
-def _reservation_line(one: Reservation, domain: str, has_options: bool) -> str:
+def _reservation_line(reservation: Reservation, domain: str, has_options: bool) -> str:
     """Return an endpoint's line for dnsmasq's dhcp-hostsfile. A line holds only one IPv4 address.
 
     The host name includes the domain. Otherwise, dnsmasq would read a name such as '30m' as a lease time
     (option.c in version 2.90).
     """
-    ipv4 = [str(address) for address in one.addresses if address.version == 4][:1]
-    ipv6 = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]
-    tags = [f"set:{OWN_OPTIONS}", f"set:{client_tag(one)}"] if has_options else []
-    name = [f"{one.name}.{domain}"] if one.name else []
-    lease_time = [one.options.lease_time] if one.options and one.options.lease_time else []
-    return ",".join([one.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
+    ipv4 = [str(address) for address in reservation.addresses if address.version == 4][:1]
+    ipv6 = [f"[{address}]" for address in reservation.addresses if address.version == 6][-MAX_IPV6_LEASES:]
+    tags = [f"set:{OWN_OPTIONS}", f"set:{client_tag(reservation)}"] if has_options else []
+    name = [f"{reservation.name}.{domain}"] if reservation.name else []
+    options = reservation.options
+    lease_time = [options.lease_time] if options and options.lease_time else []
+    return ",".join([reservation.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
 
 
 def _hosts_lines(reservation: Reservation, domain: str, own: bool) -> str:

@@ -17,6 +17,7 @@ from vswitchctl.features.dhcp.compile import service_places
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView
@@ -42,7 +43,10 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
     addresses: dict[str, str] = {}
     for port in desired.ovs.ports:
         service = desired.services.get(port.name)  # A DHCP service has the same name as its port.
-        if service is not None and (address := _service_address(desired, service.owner, port)):
+        if service is None:
+            continue
+        address = _service_address(desired, service.owner, port)
+        if address:
             ports_by_network[service.owner].append(port)
             addresses[port.name] = address
     replying = replying_services(addresses, REPLY_TIMEOUT)
@@ -99,7 +103,7 @@ def _service_address(desired: DesiredState, owner: Owner, port: PortKey) -> str:
     """Return an address of the service, preferably an IPv4 address, or '' if the service has no address."""
     pair = desired.netlink.veths.get(f"{owner.text}/{port.bridge}")
     addresses = sorted(pair.b.addresses if pair else (), key=lambda address: (":" in address, address))
-    return addresses[0].partition("/")[0] if addresses else ""
+    return strip_prefix_length(addresses[0]) if addresses else ""
 
 
 def _is_starting(namespace: str, address: str) -> bool:

@@ -21,9 +21,7 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 _DEFAULT: Final = IPv4Network("0.0.0.0/0")
 
-_OPTIONS_ROOM = 264
-_FILE_ROOM = 126
-_SNAME_ROOM = 62
+_FIELD_ROOMS: Final = (264, 126, 62)
 """The bytes available for options in the DHCP fields `options`, `file` and `sname`.
 
 The values assume a 576-byte reply that already holds dnsmasq's standard options. See RFC 2131 section 2, and
@@ -99,7 +97,9 @@ class NetworkReplies:
         node_name, interface_name = split_end(end)
         node = self._topology.nodes[node_name]
         reached = set[str]()
-        for name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():
+        if not isinstance(node, EndpointNode):
+            return frozenset()
+        for name, interface in node.interfaces.items():
             has_ipv4 = any(":" not in address for address in interface.ip)
             if (
                 name != interface_name
@@ -124,7 +124,7 @@ class NetworkReplies:
         for number, value in reversed(list(reply.options.items())):
             if value.text and number not in _IN_EVERY_REPLY:
                 sizes[number] = value.size
-        rooms = [_OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM]
+        rooms = list(_FIELD_ROOMS)
         for number, size in sizes.items():
             field = next((index for index, room in enumerate(rooms) if size + 2 <= room), None)
             if field is None:
@@ -173,9 +173,9 @@ class NetworkReplies:
             return
         for name in self._topology.routers[self._router].networks:
             network = self._topology.networks.get(name)
-            for routed_subnet in (
-                routed_subnets(network) if network is not None and name not in reached else ()
-            ):
+            if network is None or name in reached:
+                continue
+            for routed_subnet in routed_subnets(network):
                 if (
                     isinstance(routed_subnet, IPv4Network)
                     and routed_subnet != subnet

@@ -46,8 +46,9 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
         )
     domain = domain_of(network_name, network)
     for acl in used:
-        own = next((name for name in names[acl] if f".{name}".endswith(f".{domain}")), None)
-        if own:
+        own_names = [name for name in names[acl] if f".{name}".endswith(f".{domain}")]
+        if own_names:
+            own = own_names[0]
             yield Issue(
                 path,
                 f"ACL '{acl}' allows the name {own}, but the names in {domain} belong to the endpoints of "

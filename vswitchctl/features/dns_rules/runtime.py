@@ -75,13 +75,13 @@ class PublishedAddresses(HostSetting[Owner, Addresses]):
         addresses = next(iter(items.values()), ())
         if addresses or self._store.has_published_addresses():
             self._store.publish_addresses(addresses[:MAX_PUBLISHED_ADDRESSES])
+        if len(addresses) <= MAX_PUBLISHED_ADDRESSES:
+            return {}
         reason = (
             f"this host has more than {MAX_PUBLISHED_ADDRESSES} addresses, so a DNS reply could open some "
             "of them on other hosts. Put a 'deny' rule for them before the rules with 'dns'"
         )
-        return dict.fromkeys(
-            items if len(addresses) > MAX_PUBLISHED_ADDRESSES else (), Problem("in-sync", reason)
-        )
+        return dict.fromkeys(items, Problem("in-sync", reason))
 
 
 HOOKS = RuntimeHooks(settings=lambda context: [RunningRelays(), PublishedAddresses(context.store)])

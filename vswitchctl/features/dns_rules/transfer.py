@@ -19,9 +19,11 @@ from vswitchctl.topology.queries.dns_names import names_by_acl
 def copy_learned_addresses(peers: Peers, source: str, topology: Topology, end: str) -> None:
     """Fetch the answers for the names of an interface from its former host. Raises VswitchctlError."""
     interface = topology.interface(end)
+    if interface is None:
+        return
     names = names_by_acl(topology)
-    patterns = {name for acl in (interface.acls if interface else ()) for name in names.get(acl, ())}
-    if interface is None or not patterns:
+    patterns = {name for acl in interface.acls for name in names.get(acl, ())}
+    if not patterns:
         return
     query = ("topology", topology.name), ("network", interface.network)
     reply = peers.ask(

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from typing import Literal
 
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY
 from vswitchctl.drivers.dnsmasq.lookups import Journal, Lookups
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.dns_rules import ClosedAddresses, NameRules
+from vswitchctl.model.state.dns_rules import ClosedAddresses, Lookup, NameRules
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
@@ -24,7 +25,9 @@ def journal_of(topology: Topology, network: str) -> Journal:
 
 def recent_names(topology: Topology, network: str) -> dict[str, str]:
     """Map each address that a network has looked up lately on this host to its name."""
-    return {one.value: one.name for one in journal_of(topology, network).read() if not one.is_alias}
+    return {
+        lookup.value: lookup.name for lookup in journal_of(topology, network).read() if not lookup.is_alias
+    }
 
 
 class LearnedAddressService:
@@ -40,8 +43,9 @@ class LearnedAddressService:
         running = {spec.owner: spec.name_rules for spec in services.values()}
         views: list[LearnedAddressView] = []
         for name, stored in sorted(self._read_intent().items()):
-            has_names = topology in (None, name) and names_by_acl(stored.topology)
-            for network_name in sorted(stored.topology.networks) if has_names else ():
+            if topology not in (None, name) or not names_by_acl(stored.topology):
+                continue
+            for network_name in sorted(stored.topology.networks):
                 if network in (None, network_name):
                     rules = running.get(Owner(name, Section.NETWORKS.id(network_name)))
                     views += _network_views(stored.topology, network_name, rules, self._loop.host)
@@ -68,6 +72,12 @@ def _network_views(
             peer=pattern,
             name=lookup.name,
             answer=lookup.value.removesuffix("."),
-            state="alias" if lookup.is_alias else "refused" if lookup.value in closed else "allowed",
+            state=_state_of(lookup, closed),
             seconds=int(lookup.expires - now),
         )
+
+
+def _state_of(lookup: Lookup, closed: ClosedAddresses) -> Literal["alias", "refused", "allowed"]:
+    if lookup.is_alias:
+        return "alias"
+    return "refused" if lookup.value in closed else "allowed"

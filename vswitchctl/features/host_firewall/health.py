@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import find_dropped_versions
 from vswitchctl.drivers.host_firewall import bridge_commands, filters_bridges, running_firewalls
-from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner
+from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner, VethEnd
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import FIREWALL, Blockage, Health, HealthView
 
@@ -33,19 +33,23 @@ def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
 
 def _list_blockages(desired: DesiredState, bridge: str, versions: list[int]) -> tuple[Blockage, ...]:
     """Return the packets that are lost on the ports which lead from Open vSwitch to a Linux bridge."""
-    pairs = desired.netlink.veths.values()
-    peers = {
-        peer.name
-        for pair in pairs
-        for end, peer in ((pair.a, pair.b), (pair.b, pair.a))
-        if end.master == bridge
-    }
+    peers = {peer.name for peer in _veth_peers(desired.netlink, bridge).values()}
     return tuple(
         Blockage(bridge=port.bridge, port=port.name, ip_version=version)
         for port in desired.ovs.ports
         if port.name in peers
         for version in versions
     )
+
+
+def _veth_peers(devices: NetlinkState, bridge: str) -> dict[str, VethEnd]:
+    """Map the name of each veth device in a Linux bridge to the other end of its pair."""
+    peers = {}
+    for pair in devices.veths.values():
+        for end, peer in ((pair.a, pair.b), (pair.b, pair.a)):
+            if end.master == bridge:
+                peers[end.name] = peer
+    return peers
 
 
 def _ip_versions(snapshot: HealthSnapshot, bridge: str, owner: Owner) -> set[int]:
@@ -57,10 +61,7 @@ def _ip_versions(snapshot: HealthSnapshot, bridge: str, owner: Owner) -> set[int
 
 
 def _probe(devices: NetlinkState, bridge: str, versions: list[int]) -> set[int]:
-    ends = [
-        (end, peer) for pair in devices.veths.values() for end, peer in ((pair.a, pair.b), (pair.b, pair.a))
-    ]
-    ports = {end.name: peer for end, peer in ends if end.master == bridge}
+    ports = _veth_peers(devices, bridge)
     exits = [*list(ports)[1:], *(name for name, tap in devices.taps.items() if tap.master == bridge)]
     if not ports or not exits:
         return set()

@@ -7,6 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_interface
 from typing import Final
 
 from vswitchctl.model.document.placement import placement
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, HostPort, Interface, LinuxBridge, Uplink
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -19,7 +20,9 @@ MAX_ADDRESSES: Final = 8
 def _interfaces(subject: Subject) -> Iterator[tuple[str, str, Interface, Path]]:
     """Yield the node, the device, the settings and the key path of each interface of a host port."""
     for name, node in subject.topology.nodes.items():
-        for device, interface in node.interfaces.items() if type(node) is HostPort else ():
+        if type(node) is not HostPort:
+            continue
+        for device, interface in node.interfaces.items():
             yield name, device, interface, ("nodes", name, "interfaces", device)
 
 
@@ -82,11 +85,11 @@ def check_nat_targets(subject: Subject) -> Iterator[Issue]:
     nodes = subject.topology.nodes
     for name, router in subject.topology.routers.items():
         targets: list[tuple[Path, str]] = [(("floating", key), to) for key, to in router.floating.items()]
-        targets += [
-            (("forwards", number), to) for number, forward in enumerate(router.forwards) for to in forward.to
-        ]
+        for number, forward in enumerate(router.forwards):
+            targets += [(("forwards", number), to) for to in forward.to]
         for path, target in targets:
-            if type(nodes.get(node := target.partition(":")[0])) is HostPort:
+            node = split_end(target).node
+            if type(nodes.get(node)) is HostPort:
                 message = (
                     f"the host port '{node}' cannot be a NAT target, because it has no route to the outside"
                 )

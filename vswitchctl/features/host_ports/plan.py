@@ -10,7 +10,9 @@ from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
 
 def refuse_used_subnets(check: HostCheck) -> None:
     for name, node in check.topology.nodes.items():
-        for device in node.interfaces if type(node) is HostPort else ():
+        if type(node) is not HostPort:
+            continue
+        for device in node.interfaces:
             conflict = find_subnet_conflict(check.topology, f"{name}:{device}", check.facts.devices)
             if conflict:
                 raise Conflict(f"interfaces/{name}:{device}: {conflict}", SUBNET_REMEDY)

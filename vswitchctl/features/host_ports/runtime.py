@@ -40,16 +40,17 @@ class HostPortNames(HostSetting[str, LinkDns]):
         """The ifindexes whose other settings, such as LLMNR, have been set. `read` does not compare those."""
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[LinkDns]]:
-        pairs = inputs.desired.netlink.veths.values()
-        devices = {
-            end.name: pair.owner.topology for pair in pairs for end in (pair.a, pair.b) if end.is_host_side
-        }
-        return {
-            device: Wanted(dns, owner)
-            for topology in inputs.intent.keys() & devices.values()
-            for owner, device, dns in wanted_dns(inputs.intent[topology].topology)
-            if devices.get(device) == topology
-        }
+        topology_by_device = {}
+        for pair in inputs.desired.netlink.veths.values():
+            for end in (pair.a, pair.b):
+                if end.is_host_side:
+                    topology_by_device[end.name] = pair.owner.topology
+        wanted = {}
+        for topology in inputs.intent.keys() & topology_by_device.values():
+            for owner, device, dns in wanted_dns(inputs.intent[topology].topology):
+                if topology_by_device.get(device) == topology:
+                    wanted[device] = Wanted(dns, owner)
+        return wanted
 
     def read(self, wanted: Mapping[str, LinkDns], inputs: SettingInputs) -> Mapping[str, LinkDns]:
         if not resolved.is_running():
@@ -68,7 +69,10 @@ class HostPortNames(HostSetting[str, LinkDns]):
     def apply(self, difference: Mapping[str, LinkDns | None], inputs: SettingInputs) -> dict[str, Problem]:
         problems = {}
         for device, dns in difference.items():
-            if dns is None or (index := resolved.find_index(device)) is None:
+            if dns is None:
+                continue
+            index = resolved.find_index(device)
+            if index is None:
                 continue
             try:
                 resolved.set_link_dns(index, dns)

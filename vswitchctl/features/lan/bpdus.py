@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.doctor import FindingView
@@ -29,7 +30,7 @@ class BpduPort(NamedTuple):
     """
 
     topology: str
-    entity: str
+    entity: EntityId
     behind: str
     bridge: str
     uplink: bool
@@ -69,7 +70,7 @@ def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow
                 continue
             stored = names.intent[owner.topology]
             uplink = isinstance(stored.topology.nodes.get(behind), Uplink)
-            entity = f"{'nodes' if uplink else 'interfaces'}/{behind}"
+            entity = Section.NODES.id(behind) if uplink else Section.INTERFACES.id(behind)
             yield BpduPort(owner.topology, entity, behind, bridge, uplink, stored.source(entity))
 
 

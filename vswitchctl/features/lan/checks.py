@@ -67,7 +67,9 @@ def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
     lans = [(name, name, node.trunk) for name, node in nodes if isinstance(node, Lan)]
     uplinks = [(name, node.lan, node.trunk) for name, node in nodes if isinstance(node, Uplink)]
     for name, lan, trunk in (*lans, *uplinks):
-        for network, vlan in trunk.items() if lan not in (None, SEPARATE) else ():
+        if lan in (None, SEPARATE):
+            continue
+        for network, vlan in trunk.items():
             path = ("nodes", name, "trunk", network)
             tag = tags.setdefault((lan, network), vlan)
             tagged_network = networks.setdefault((lan, vlan), network)
@@ -92,10 +94,10 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
             continue
         for network in node.trunk if node.network is None else (node.network,):
             lan = wires.lans.get(network, {}).get(name, "")
-            used_uplink = wires.members(network).get(
-                (wires.attached.get(network, {}).get(name, ""), lan), name
-            )
+            bridge = wires.attached.get(network, {}).get(name, "")
+            used_uplink = wires.members(network).get((bridge, lan), name)
             earlier_uplinks = uplinks_by_network[network]
+            other_uplink = _find_possible_lan_peer(node, nodes, earlier_uplinks)
             if used_uplink != name:
                 message = (
                     f"uplink '{name}' carries no traffic of network '{network}', because uplink "
@@ -105,9 +107,7 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
                     f"remove the uplink, or write 'lan: {SEPARATE}' if the uplink connects to a different LAN"
                 )
                 yield Issue(("nodes", name), message, remedy, "warning")
-            elif lan not in earlier_uplinks.values() and (
-                other_uplink := _find_possible_lan_peer(node, nodes, earlier_uplinks)
-            ):
+            elif other_uplink and lan not in earlier_uplinks.values():
                 message = (
                     f"network '{network}' also uses uplink '{other_uplink}', which causes a loop if both "
                     "uplinks connect to the same LAN"
@@ -159,10 +159,13 @@ def _find_possible_lan_peer(uplink: Uplink, nodes: Mapping[str, Node], others: I
 
     An uplink without a `lan` key could be connected to any LAN.
     """
-    if uplink.lan is None:
-        return next(iter(others), None)
-    unnamed = (name for name in others if isinstance(node := nodes[name], Uplink) and node.lan is None)
-    return None if uplink.lan == SEPARATE else next(unnamed, None)
+    if uplink.lan == SEPARATE:
+        return None
+    for name in others:
+        other = nodes[name]
+        if uplink.lan is None or (isinstance(other, Uplink) and other.lan is None):
+            return name
+    return None
 
 
 HOOKS = CheckHooks(

@@ -50,13 +50,13 @@ def _lan_uplinks(topology: Topology, links: LinkIndex, wiring: Wiring) -> dict[P
     uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
     if not uplinks:
         return {}
-    local_ports = {
-        end: (bridge, wiring.bonds.get((bridge, end), key))
-        for (bridge, end), key in wiring.ports.items()
-        if end in uplinks
-    }
-    lans = links.lans.values() if local_ports else ()
-    shared = {uplink for uplinks in lans for uplink in uplinks}
+    local_ports = {}
+    for (bridge, end), key in wiring.ports.items():
+        if end in uplinks:
+            local_ports[end] = bridge, wiring.bonds.get((bridge, end), key)
+    if not local_ports:
+        return {}
+    shared = set[str]().union(*links.lans.values())
     return {
         key: (topology.name, *pair(bridge, end))
         for end, (bridge, key) in local_ports.items()

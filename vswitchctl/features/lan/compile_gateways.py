@@ -60,25 +60,21 @@ class LanPlan:
         self._topology = topology
         self._tags = tags
         orders, watched = lan_gateways(topology, links)
-        self._places = [
-            _GatewayLocation(
-                bridge,
-                uplink,
-                network,
-                _preceding_heartbeat_ids(
-                    topology.name, uplink, [candidate for candidate in order if candidate in attached]
-                ),
-            )
-            for network, order in orders.items()
-            for attached in [paths[network].attached]
-            for uplink in links.lans[network]
-            if (bridge := attached.get(uplink, "")) in bridges
-        ]
-        self.watched = {
-            uplink: (bridge, network)
-            for uplink, network in watched.items()
-            if (bridge := links.attached[network][uplink]) in bridges
-        }
+        self._places: list[_GatewayLocation] = []
+        for network, order in orders.items():
+            attached = paths[network].attached
+            attached_order = [uplink for uplink in order if uplink in attached]
+            for uplink in links.lans[network]:
+                bridge = attached.get(uplink, "")
+                if bridge in bridges:
+                    before = _preceding_heartbeat_ids(topology.name, uplink, attached_order)
+                    self._places.append(_GatewayLocation(bridge, uplink, network, before))
+        self.watched: dict[str, tuple[str, str]] = {}
+        """The bridge of each local uplink that sends heartbeats, and the network that carries them."""
+        for uplink, network in watched.items():
+            bridge = links.attached[network][uplink]
+            if bridge in bridges:
+                self.watched[uplink] = bridge, network
 
     def amend_memberships(self, memberships: Memberships) -> None:
         """Mark the uplink VLANs that have a gateway, and add each heartbeat port to its VLAN."""
@@ -118,11 +114,12 @@ class LanPlan:
     def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
         """Yield the port numbers, VLAN tag and MAC address for the heartbeats of each uplink of a bridge."""
         for uplink, (uplink_bridge, network) in self.watched.items():
-            numbers = ofports.get((bridge, heartbeat_end(uplink))), ofports.get((bridge, uplink))
-            if uplink_bridge == bridge and None not in numbers:
+            heartbeat_port = ofports.get((bridge, heartbeat_end(uplink)))
+            uplink_port = ofports.get((bridge, uplink))
+            if uplink_bridge == bridge and heartbeat_port is not None and uplink_port is not None:
                 mac = mac_number(self._topology.lan_gateway_mac(network, uplink))
                 owner = Owner(self._topology.name, Section.NODES.id(uplink))
-                yield LanWatch(owner, self._tags[network], numbers[0] or 0, numbers[1] or 0, mac)
+                yield LanWatch(owner, self._tags[network], heartbeat_port, uplink_port, mac)
 
 
 def _preceding_heartbeat_ids(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] | None:

@@ -88,12 +88,10 @@ def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[
     places = placement(topology)
     import networkx as nx
 
-    graph = nx.Graph(
-        (uplink, lan)
-        for uplinks in routed.values()
-        for uplink, lan in uplinks.items()
-        if not is_switch(places.get(uplink, ""))
-    )
+    edges = []
+    for uplinks in routed.values():
+        edges += [(uplink, lan) for uplink, lan in uplinks.items() if not is_switch(places.get(uplink, ""))]
+    graph = nx.Graph(edges)
     heartbeat_networks = dict[str, str]()
     for group in nx.connected_components(graph):
         unassigned = set(itertools.filterfalse(is_lan, group))

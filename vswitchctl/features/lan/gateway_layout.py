@@ -80,11 +80,11 @@ def _find_gateways(
             continue
         gateway = Gateway(network, str(next(iter(addresses))), bridges)
         order = orders.get(network, ())
-        candidates = [
-            Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink))
-            for uplink in (order if any(map(is_local, order)) else ())
-            if uplink in watched and uplink in used_uplinks(network) & used_uplinks(watched[uplink])
-        ]
+        candidates = []
+        if any(map(is_local, order)):
+            for uplink in order:
+                if uplink in watched and uplink in used_uplinks(network) & used_uplinks(watched[uplink]):
+                    candidates.append(Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink)))
         own = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
         if own is not None:
             lans = links.lans[network]

@@ -44,7 +44,8 @@ class GatewayObserver:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
         # After a topology change, forget which hosts were unreachable, because they may be back.
         if generations != self._generations:
-            self._generations, self._missing = generations, frozenset()
+            self._generations = generations
+            self._missing = frozenset()
         gateways = list(self._gateways(snapshot))
         last_pass = self._wait_for_heartbeats([gateway for _, gateway in gateways])
         heartbeats = _received_heartbeats(last_pass)
@@ -138,33 +139,24 @@ def judge_gateway(
     names = f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
     if silent:
         sender = "its other uplink" if hosts == [own.host] else names
-        symptom = (
-            f"host {own.host}, the active gateway host, receives no heartbeats from {sender}"
-            if is_active
-            else f"host {own.host}, a standby host, receives no heartbeats from {sender}"
-        )
+        role = "the active gateway host" if is_active else "a standby host"
+        symptom = f"host {own.host}, {role}, receives no heartbeats from {sender}"
         remedy = (
             f"Check the connection to the LAN on {', '.join(sorted({own.host, *hosts}))}. Check that the "
             "physical switches forward the heartbeats to the multicast address 01:23:20:00:00:30."
         )
     else:
+        role = "the active gateway host" if is_active else "standby host"
         symptom = (
-            (
-                f"the active gateway host {own.host} gets no reply from the daemon on {names}, so the "
-                f"gateway cannot fail over to {names}"
-            )
-            if is_active
-            else (
-                f"standby host {own.host} gets no reply from the daemon on {names}, so the gateway "
-                f"cannot fail over to {names}"
-            )
+            f"{role} {own.host} gets no reply from the daemon on {names}, so the gateway cannot fail over "
+            f"to {names}"
         )
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
     # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
-    causes = [
-        cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)
-    ]
+    causes: list[str] = []
+    for suspect in suspects:
+        causes += uplink_causes(topology, suspect.host, suspect.uplink)
     return view(
         health=Health.DEGRADED,
         reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {symptom}",

@@ -61,11 +61,11 @@ def _select_paths(topology: Topology, failed: FailedLinks, layout: Layout, host:
     paths = []
     for (network, _), uplinks in lans.items():
         remote_uplinks = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
-        peers = [
-            remote_uplinks[name]
-            for name in sorted(remote_uplinks, key=lambda name: (name < host, name))[:count]
-        ]
-        paths += [VlanPath(network, own, peer) for own in uplinks if own.place == host for peer in peers]
+        # Begin with the hosts whose names follow this host's name, and then wrap around.
+        peer_hosts = sorted(remote_uplinks, key=lambda name: (name < host, name))[:count]
+        for own in uplinks:
+            if own.place == host:
+                paths += [VlanPath(network, own, remote_uplinks[name]) for name in peer_hosts]
     return paths
 
 
@@ -78,11 +78,9 @@ class VlanObserver:
         self._has_replied = set[PathKey]()
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-        paths = [
-            path
-            for stored, layout in list_layouts(snapshot)
-            for path in select_paths(stored, layout, snapshot.host)
-        ]
+        paths: list[VlanPath] = []
+        for stored, layout in list_layouts(snapshot):
+            paths += select_paths(stored, layout, snapshot.host)
         states = read_link_states({device for path in paths for device in path.uplink.node.interfaces})
         paths = [path for path in paths if LinkState.UP in map(states.get, path.uplink.node.interfaces)]
         if not paths:
@@ -185,7 +183,8 @@ def _vlan_name(path: VlanPath) -> str:
 
 
 def _describe_vlan(path: VlanPath) -> str:
-    return f"{'the untagged VLAN' if path.vid is None else f'VLAN {path.vid}'} (network {path.network})"
+    vlan = "the untagged VLAN" if path.vid is None else f"VLAN {path.vid}"
+    return f"{vlan} (network {path.network})"
 
 
 def _describe_switch_port(uplink: UplinkPlace) -> str:

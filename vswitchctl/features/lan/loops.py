@@ -67,12 +67,12 @@ REMEDY: Final = (
 
 def suspects(found: Iterable[DuplicateMac], intent: Intent) -> frozenset[UplinkNetwork]:
     """Return the uplinks that have recently received frames from a local endpoint's MAC address."""
-    return frozenset(
-        place
-        for duplicate in found
-        if (place := _uplink_network_of(duplicate.seen, intent)) is not None
-        and (duplicate.seen.age or 0.0) < MAX_EVIDENCE_AGE
-    )
+    places = set()
+    for duplicate in found:
+        place = _uplink_network_of(duplicate.seen, intent)
+        if place is not None and (duplicate.seen.age or 0.0) < MAX_EVIDENCE_AGE:
+            places.add(place)
+    return frozenset(places)
 
 
 def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[LanLoop]:

@@ -15,6 +15,7 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
+from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.announcer import (
     ANNOUNCE_INTERVAL,
     Announcement,
@@ -42,12 +43,11 @@ def _find_entries(topology: Topology, failed: FailedLinks) -> frozenset[LanEntry
     if not any(type(node) is Uplink and node.lan != SEPARATE for node in topology.nodes.values()):
         return frozenset()
     links = wires(topology, failed)
-    return frozenset(
-        LanEntry(network, switch, uplink)
-        for network in links.lans
-        for switch, uplinks in entries(topology, network, links).items()
-        for uplink in uplinks
-    )
+    found = set[LanEntry]()
+    for network in links.lans:
+        for switch, uplinks in entries(topology, network, links).items():
+            found.update(LanEntry(network, switch, uplink) for uplink in uplinks)
+    return frozenset(found)
 
 
 class LanEntries:
@@ -62,8 +62,9 @@ class LanEntries:
         """Return (network, switch, new uplink) for each switch whose uplink has changed since `former`."""
         if self.found is former.found:
             return []
-        former_switches = {entry[:2] for entry in former.found}
-        return sorted(entry for entry in self.found - former.found if entry[:2] in former_switches)
+        former_switches = {(entry.network, entry.switch) for entry in former.found}
+        added = self.found - former.found
+        return sorted(entry for entry in added if (entry.network, entry.switch) in former_switches)
 
     def macs(self, entry: LanEntry) -> Iterator[int]:
         """Yield the MAC addresses of the endpoints that are in one network on one virtual switch."""
@@ -99,8 +100,10 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
         intent = self._read_intent()
         for name, stored in intent.items():
             previous = self._entries.get(name)
-            current = self._entries[name] = LanEntries(stored)
-            if previous is not None and (moved := current.moved(previous)):
+            current = LanEntries(stored)
+            self._entries[name] = current
+            moved = [] if previous is None else current.moved(previous)
+            if moved:
                 yield Announcement(
                     subjects=[(name, entry) for entry in moved],
                     intervals=(ANNOUNCE_INTERVAL,),
@@ -121,10 +124,10 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
             tag = current.stored.tags.get(entry.network)
             if entry in current.found and port is not None and tag is not None:
                 bridge, number = port
-                frames = map(rarp_announcement, current.macs(entry))
-                yield Frames(
-                    bridge, [copy for frame in frames for copy in send_to_ports([number], tag, frame)]
-                )
+                copies: list[PacketOut] = []
+                for mac in current.macs(entry):
+                    copies += send_to_ports([number], tag, rarp_announcement(mac))
+                yield Frames(bridge, copies)
 
         return build_frames
 

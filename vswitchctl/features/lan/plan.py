@@ -29,7 +29,9 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
     """
     nodes = known.topology.nodes if known is not None else {}
     separate_uplinks = {name for name, node in nodes.items() if type(node) is Uplink and node.lan == SEPARATE}
-    for network, lans in wires(topology).lans.items() if separate_uplinks else ():
+    if not separate_uplinks:
+        return
+    for network, lans in wires(topology).lans.items():
         counts = Counter(lans[name] for name in separate_uplinks & lans.keys())
         joined = sorted(name for name in separate_uplinks & lans.keys() if counts[lans[name]] > 1)
         if joined:

@@ -73,10 +73,12 @@ def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[in
     The first standby host copies from the active host. During a takeover (`taken`), the new active host
     copies from the previous active host.
     """
-    position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
-    if position is None:
+    hosts = [candidate.host for candidate in order]
+    if host not in hosts:
         return ""
+    position = hosts.index(host)
     if taken:
-        return next((candidate.host for candidate in order[position + 1 :] if candidate.mark in heard), "")
+        later_hosts = [candidate.host for candidate in order[position + 1 :] if candidate.mark in heard]
+        return later_hosts[0] if later_hosts else ""
     earlier_hosts = [candidate.host for candidate in order[:position] if candidate.mark in heard]
     return earlier_hosts[0] if len(earlier_hosts) == 1 else ""

@@ -34,7 +34,7 @@ class StoppedStandbys(Worker, Watcher):
 
         `answers` checks whether another host's daemon replies, and may block for several seconds.
         """
-        super().__init__("checks of standby hosts", self._look)
+        super().__init__("checks of standby hosts", self._check_standbys)
         self._host = host
         self._read = read
         self._loop = loop
@@ -45,24 +45,24 @@ class StoppedStandbys(Worker, Watcher):
         if _received_heartbeat_ids(before) != _received_heartbeat_ids(after):
             self.wake()
 
-    def _look(self) -> float | None:
+    def _check_standbys(self) -> float | None:
         """Make the reconcile loop ignore the heartbeats of standby hosts whose daemon is stopped.
 
         Return the seconds until the next check, or None if no daemon is stopped.
         """
         received_ids = _received_heartbeat_ids(self._loop.snapshot().last_pass)
         ignored_ids = set[int]()
-        for stored in self._read().values() if received_ids else ():
-            if stored.topology.routers:
-                ignored_ids.update(
-                    find_stopped_standbys(stored.topology, self._host, received_ids, self._answers)
-                )
+        if received_ids:
+            for stored in self._read().values():
+                if stored.topology.routers:
+                    stopped = find_stopped_standbys(stored.topology, self._host, received_ids, self._answers)
+                    ignored_ids.update(stopped)
         self._loop.submit(IGNORED_HEARTBEATS, frozenset(ignored_ids))
         return RECHECK_INTERVAL if ignored_ids else None
 
 
-def _received_heartbeat_ids(one: Pass) -> frozenset[int]:
-    return frozenset() if one.ovs is None else frozenset().union(*one.ovs.heard.values())
+def _received_heartbeat_ids(last_pass: Pass) -> frozenset[int]:
+    return frozenset() if last_pass.ovs is None else frozenset().union(*last_pass.ovs.heard.values())
 
 
 def find_stopped_standbys(

@@ -91,7 +91,10 @@ def probe_paths(
             with changed:
                 changed.wait_for(lambda: received.issuperset(tokens), ROUND_INTERVAL)
             waiting = deque(token for token in (*waiting, *batch) if token not in received)
-    attempts = Counter(token for local, sent in local_probes.items() if local in received for token in sent)
+    attempts = Counter[bytes]()
+    for local_token, sent in local_probes.items():
+        if local_token in received:
+            attempts.update(sent)
     return {
         path.key: token in received
         for token, path in tokens.items()
@@ -100,5 +103,6 @@ def probe_paths(
 
 
 def _request(path: VlanPath, ofports: Mapping[PortKey, int], token: bytes) -> PacketOut:
-    station, peer_station = (vlan_probe_station(end.topology, end.name) for end in (path.uplink, path.peer))
+    station = vlan_probe_station(path.uplink.topology, path.uplink.name)
+    peer_station = vlan_probe_station(path.peer.topology, path.peer.name)
     return request(ofports[path.uplink.port], path.vid, station, peer_station, token)

@@ -71,11 +71,11 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
         driver = self._driver
         domains = self._driver.read()
         networks = [network for network in difference.values() if network is not None]
-        problems = {
-            network.uuid: Problem("pending", str(obstacle))
-            for network in networks
-            if (obstacle := find_obstacle(network, driver.uris, domains))
-        }
+        problems = {}
+        for network in networks:
+            obstacle = find_obstacle(network, driver.uris, domains)
+            if obstacle:
+                problems[network.uuid] = Problem("pending", str(obstacle))
         has_changed = False
         for uri in sorted(set(driver.uris) - domains.silent.keys()):
             changes: dict[str, Callable[[], None]] = {

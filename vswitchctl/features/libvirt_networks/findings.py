@@ -19,11 +19,10 @@ def libvirt_network_findings(intent: Intent, host: str, domains: ObservedDomains
     """Yield `vswitchctl doctor` warnings about this host's libvirt networks and their VM NICs."""
     wanted = list_desired_libvirt_networks(host, *intent.values())
     uris = {item.uri for item in domains.networks} | {item.uri for item in domains.domains}
-    problems = {
-        Owner(name, entity): (refusal.reason, refusal.remedy)
-        for name, stored in intent.items()
-        for entity, refusal in stored.refused_nics.items()
-    }
+    problems = {}
+    for name, stored in intent.items():
+        for entity, refusal in stored.refused_nics.items():
+            problems[Owner(name, entity)] = refusal.reason, refusal.remedy
     for owner, declared in wanted.items():
         obstacle = find_obstacle(declared, uris, domains)
         if obstacle:

@@ -72,16 +72,10 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
             yield view(health=Health.OK)
             continue
         vms = sorted(refused_vms[name])
+        enlarge = "Widen the network's 'range'" if topology.networks[name].range else "Enlarge the subnet"
         remedy = (
-            (
-                "Widen the network's 'range' and apply the file, or undefine VMs that you no longer need. "
-                "A VM that is shut off keeps its address."
-            )
-            if topology.networks[name].range
-            else (
-                "Enlarge the subnet and apply the file, or undefine VMs that you no longer need. A VM that "
-                "is shut off keeps its address."
-            )
+            f"{enlarge} and apply the file, or undefine VMs that you no longer need. A VM that is shut off "
+            "keeps its address."
         )
         yield view(
             health=Health.DOWN if vms else Health.DEGRADED,

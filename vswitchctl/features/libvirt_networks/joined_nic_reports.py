@@ -48,13 +48,13 @@ class JoinedNicReporter(Worker, Watcher):
         self.record_event = record_event
         self._index_records = Latest(NicRecords)
         self._describe_joins = Latest(_describe_joins)
-        self._told: Mapping[Owner, str] | None = None
-        self._known: dict[tuple[str, str], JoinedNic] = {}
-        self._left: dict[tuple[str, str], float] = {}
-        self._asked: set[tuple[str, str]] = set()
-        self._told_claims: set[tuple[str, RefusedClaim]] = set()
-        self._reported: tuple[object, ...] = ()
-        self._coming: tuple[Arrival, ...] = ()
+        self._recorded_messages: Mapping[Owner, str] | None = None
+        self._cached_records: dict[tuple[str, str], JoinedNic] = {}
+        self._grace_starts: dict[tuple[str, str], float] = {}
+        self._checked_timers: set[tuple[str, str]] = set()
+        self._logged_claims: set[tuple[str, RefusedClaim]] = set()
+        self._last_inputs: tuple[object, ...] = ()
+        self._last_arrivals: tuple[Arrival, ...] = ()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if a reconcile pass has seen changed domains or a different set of topologies."""
@@ -76,7 +76,11 @@ class JoinedNicReporter(Worker, Watcher):
         domains = self._domains()
         intent = self.store.read()
         _, arrivals = self.store.guests_on_their_way()
-        if not self._left and same(self._reported, (domains, intent)) and arrivals == self._coming:
+        if (
+            not self._grace_starts
+            and same(self._last_inputs, (domains, intent))
+            and arrivals == self._last_arrivals
+        ):
             return None
         records = self._index_records(intent)
         own_reports = {(row.domain, row.mac): row for row in records.all if row.host == self.host}
@@ -85,7 +89,7 @@ class JoinedNicReporter(Worker, Watcher):
         local_nics = {(nic.domain, nic.mac): nic for nic in joining}
         domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
         find = NicLocator(self.host, records, arrivals, self._has_left)
-        self._asked.clear()
+        self._checked_timers.clear()
         nics = [
             nic
             for key, nic in local_nics.items()
@@ -97,22 +101,29 @@ class JoinedNicReporter(Worker, Watcher):
             if key not in local_nics and self._should_keep_report(member, domains, find(member.nic))
         ]
         self._log_refused_claims(intent)
-        self._left = {key: since for key, since in self._left.items() if key in self._asked}
+        self._grace_starts = {
+            key: since for key, since in self._grace_starts.items() if key in self._checked_timers
+        }
         # Removing a host from the cluster deletes its NIC records from the database.
         # Cache the NIC records, so that the VMs keep their IP addresses if this host is removed.
-        self._known |= {key: row for key, row in records.effective.items() if key in local_nics}
-        self._known = {key: member for key, member in self._known.items() if key in local_nics}
+        self._cached_records |= {key: row for key, row in records.effective.items() if key in local_nics}
+        self._cached_records = {
+            key: member for key, member in self._cached_records.items() if key in local_nics
+        }
         running = {
             domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
         }
-        self.store.report_joined_nics(nics, self._known.values(), running)
+        self.store.report_joined_nics(nics, self._cached_records.values(), running)
         if not self.store.followed:  # In a cluster, the members delete the reservations that have been used.
             self.store.prune_recoveries()
         self._record_join_events(intent)
-        self._reported = (domains, intent)
-        self._coming = arrivals
-        ends = (since + SETTLED for since in self._left.values() if since + SETTLED > started)
-        return max(min(ends, default=started + SETTLED) - time.monotonic(), 0.0) if self._left else None
+        self._last_inputs = (domains, intent)
+        self._last_arrivals = arrivals
+        if not self._grace_starts:
+            return None
+        deadlines = [since + SETTLED for since in self._grace_starts.values() if since + SETTLED > started]
+        next_run = min(deadlines, default=started + SETTLED)
+        return max(next_run - time.monotonic(), 0.0)
 
     def _has_left(self, domain: str) -> bool:
         """Return whether libvirt has migrated a VM away. Its new host may not have reported it yet."""
@@ -143,8 +154,8 @@ class JoinedNicReporter(Worker, Watcher):
         The first call records no events, because it sees the NICs that existed before the daemon started.
         """
         messages = self._describe_joins(self.host, intent)
-        previous_messages = self._told
-        self._told = messages
+        previous_messages = self._recorded_messages
+        self._recorded_messages = messages
         if previous_messages is None or previous_messages is messages:
             return
         for owner, message in messages.items():
@@ -160,10 +171,10 @@ class JoinedNicReporter(Worker, Watcher):
         grace period.
         """
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
-        self._told_claims &= claims
-        for topology, claim in sorted(claims - self._told_claims):
+        self._logged_claims &= claims
+        for topology, claim in sorted(claims - self._logged_claims):
             if not claim.temporary or self._has_grace_period_elapsed((topology, claim.text)):
-                self._told_claims.add((topology, claim))
+                self._logged_claims.add((topology, claim))
                 LOG.warning("topology '%s': %s", topology, claim.text, extra={"topology": topology})
                 self.record_event(
                     NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, Section.HOSTS.id(claim.host))
@@ -186,8 +197,8 @@ class JoinedNicReporter(Worker, Watcher):
 
         The method `_report` cancels any timer that was not checked during its run.
         """
-        self._asked.add(key)
-        return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED
+        self._checked_timers.add(key)
+        return time.monotonic() - self._grace_starts.setdefault(key, time.monotonic()) >= SETTLED
 
 
 def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
@@ -195,8 +206,10 @@ def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
     domains = {row.domain for stored in intent.values() for row in stored.joined_nics if row.host == host}
     messages = dict[Owner, str]()
     for name, stored in intent.items():
+        if not stored.joined_nics:
+            continue
         declared = stored.declared.nodes
-        for node_name, node in stored.topology.nodes.items() if stored.joined_nics else ():
+        for node_name, node in stored.topology.nodes.items():
             if node_name in declared or not isinstance(node, Vm) or node.domain not in domains:
                 continue
             for mac, interface in node.interfaces.items():

@@ -9,6 +9,7 @@ from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.model.derived import LAYOUT, derived
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
@@ -66,7 +67,7 @@ def _leases(topology: Topology, domains: ObservedDomains) -> dict[LibvirtNetwork
 
 @function_cache(maxsize=4096)
 def _leases_of(mac: str, ip: tuple[str, ...]) -> tuple[Lease, ...]:
-    addresses = [address.partition("/")[0] for address in ip]
+    addresses = [strip_prefix_length(address) for address in ip]
     ipv4 = [address for address in addresses if ":" not in address]
     ipv6 = [address for address in addresses if ":" in address]
     # If an interface has several IPv4 addresses, DHCP assigns only the first address.

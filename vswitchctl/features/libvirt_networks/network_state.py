@@ -21,20 +21,16 @@ from vswitchctl.topology.joined_nics import OTHER_TENANT_MESSAGE
 
 def needs_definition(wanted: ManagedLibvirtNetwork, uri: str, domains: ObservedDomains) -> bool:
     """Return whether a network is missing from the libvirt at `uri`, or has different settings there."""
-    defined = next(
-        (network for network in domains.networks if (network.uri, network.uuid) == (uri, wanted.uuid)), None
-    )
-    return (
-        defined is None
-        or not defined.active
-        or not defined.autostart
-        or defined.mtu != wanted.mtu
-        or (defined.name, sorted(defined.portgroups))
-        != (
-            wanted.name,
-            list(wanted.portgroups),
-        )
-    )
+    for defined in domains.networks:
+        if (defined.uri, defined.uuid) == (uri, wanted.uuid):
+            return (
+                not defined.active
+                or not defined.autostart
+                or defined.mtu != wanted.mtu
+                or defined.name != wanted.name
+                or sorted(defined.portgroups) != list(wanted.portgroups)
+            )
+    return True
 
 
 def is_name_taken(wanted: ManagedLibvirtNetwork, uri: str, domains: ObservedDomains) -> bool:
@@ -77,14 +73,12 @@ def joining_nics(
     foreign_networks = {
         (network.uri, network.name) for network in domains.networks if not is_ours(network.uuid)
     }
-    candidates = [
-        (domain, nic, owner_by_name[nic.source])
-        for domain in domains.domains
-        for nic in domain.interfaces
-        if nic.type == "network"
-        and nic.source in owner_by_name
-        and (domain.uri, nic.source) not in foreign_networks
-    ]
+    candidates = []
+    for domain in domains.domains:
+        for nic in domain.interfaces:
+            is_in_wanted_network = nic.type == "network" and nic.source in owner_by_name
+            if is_in_wanted_network and (domain.uri, nic.source) not in foreign_networks:
+                candidates.append((domain, nic, owner_by_name[nic.source]))
     declared, macs = _declared_nics_and_macs(documents.values() if candidates else ())
     for domain, nic, owner in candidates:
         if (domain.uuid, nic.mac) in declared or (domain.name, nic.mac) in declared:

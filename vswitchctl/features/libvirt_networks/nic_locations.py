@@ -40,15 +40,16 @@ class NicRecords:
         self.reporters = dict[tuple[str, str], set[str]]()
         for member in self.all:
             self.reporters.setdefault((member.domain, member.mac), set()).add(member.host)
-        self.nodes = {
-            (node.domain, mac): (name, node_name, place)
-            for name, stored in intent.items()
-            if stored.joined_nics
-            for node_name, place in placement(stored.topology).items()
-            for node in (stored.topology.nodes[node_name],)
-            if type(node) is Vm
-            for mac in node.nics
-        }
+        self.nodes: dict[tuple[str, str], tuple[str, str, str]] = {}
+        """The topology, the node and the host of each NIC."""
+        for name, stored in intent.items():
+            if not stored.joined_nics:
+                continue
+            for node_name, place in placement(stored.topology).items():
+                node = stored.topology.nodes[node_name]
+                if type(node) is Vm:
+                    for mac in node.nics:
+                        self.nodes[node.domain, mac] = name, node_name, place
 
 
 class NicLocator:

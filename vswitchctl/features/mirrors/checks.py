@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, MAX_SENSORS, Sensor, find_mtu_problem, locate_sensor
 from vswitchctl.model.document.placement import HOME
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.topology import Bridge, Namespace, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject, has_vlans
@@ -21,7 +21,7 @@ from vswitchctl.topology.queries.mirrors import (
 
 def _key_path(source: MirrorSource) -> Path:
     if source.is_group:
-        return "networks", source.network, "portgroups", source.name.partition("/")[2], "mirror"
+        return "networks", source.network, "portgroups", split_portgroup(source.name).portgroup, "mirror"
     node, interface = split_end(source.name)
     return "nodes", node, "interfaces", interface, "mirror"
 
@@ -49,13 +49,15 @@ def check_mirrors(subject: Subject) -> Iterator[Issue]:
         if sensor is None:
             message = f"sensor '{end}' is not on an Open vSwitch bridge"
             yield Issue(path, message, "link the sensor to a node with 'kind: bridge'")
-        elif problem := next(_find_sensor_problems(subject, sensor), None):
+            continue
+        problem = next(_find_sensor_problems(subject, sensor), None)
+        if problem:
             yield Issue(path, *problem)
-        else:
-            mtus = network_mtus(topology)
-            for source in sources:
-                yield from _check_source_keys(source)
-                yield from _check_delivery(subject, mtus, source, sensor)
+            continue
+        mtus = network_mtus(topology)
+        for source in sources:
+            yield from _check_source_keys(source)
+            yield from _check_delivery(subject, mtus, source, sensor)
 
 
 def _find_sensor_problems(subject: Subject, sensor: Sensor) -> Iterator[tuple[str, str]]:

@@ -48,16 +48,22 @@ def _sensors(
 ) -> list[tuple[Sensor, list[_Source]]]:
     """Return each sensor with its sources. The sensor of an empty port group has no sources."""
     ends = sorted({source.mirror.to for source in list_declared_mirrors(layout)})
-    sensors = {
-        end: (sensor, list[_Source]()) for end in ends if (sensor := locate_sensor(layout, links, end))
-    }
-    for end, network, _, mirror in list_mirrored_interfaces(layout) if sensors else ():
-        if mirror.to in sensors and (bridge := links.attached[network].get(end)):
-            sensor, sources = sensors[mirror.to]
-            connected = sensor.is_reachable_from(bridge) and not sensor.find_failed_tunnel(
-                bridge, links.failed
-            )
-            sources.append(_Source(end, network, bridge, connected, mirror, endpoints[end]))
+    sensors: dict[str, tuple[Sensor, list[_Source]]] = {}
+    for end in ends:
+        sensor = locate_sensor(layout, links, end)
+        if sensor:
+            sensors[end] = sensor, []
+    if not sensors:
+        return []
+    for end, network, _, mirror in list_mirrored_interfaces(layout):
+        if mirror.to not in sensors:
+            continue
+        bridge = links.attached[network].get(end)
+        if not bridge:
+            continue
+        sensor, sources = sensors[mirror.to]
+        connected = sensor.is_reachable_from(bridge) and not sensor.find_failed_tunnel(bridge, links.failed)
+        sources.append(_Source(end, network, bridge, connected, mirror, endpoints[end]))
     return list(sensors.values())
 
 
@@ -99,31 +105,30 @@ def _describe_bridge(
     ofport = numbers.get((bridge, sensor.next_hops.get(bridge, "")), sensor_port)
     if ofport is None:
         return None
-    links = [
-        (
-            numbers[bridge, peer],
-            None if plan.places.get(peer) == plan.places.get(bridge) else plan.site.vnis[network],
-        )
-        for peer in plan.links.switches
-        if (bridge, peer) in numbers and isinstance(plan.topology.nodes[peer], Bridge)
-    ]
+    links = []
+    for peer in plan.links.switches:
+        if (bridge, peer) in numbers and isinstance(plan.topology.nodes[peer], Bridge):
+            is_same_host = plan.places.get(peer) == plan.places.get(bridge)
+            vni = None if is_same_host else plan.site.vnis[network]
+            links.append((numbers[bridge, peer], vni))
     elected = _elect_flood_bridges(sensor, sources)
     # A migrating VM is mirrored on both of its hosts, so that the copies do not depend on the handover.
     local = [source for source in sources if (bridge, source.end) in numbers]
     receiving = {source.network for source in local if source.mirror.copies_inbound}
     receiving.update(name for name, flood_bridge in elected.items() if flood_bridge == bridge)
+    target = MirrorTarget(plan.owner(Section.INTERFACES.id(sensor.end)), plan.tags[network], ofport)
+    ports = [
+        _describe_port(source, numbers[bridge, source.end], source.network in elected) for source in local
+    ]
+    senders = set[MirroredSender]()
+    for name in receiving:
+        senders.update(_list_senders(plan, name, sources))
+    floods = [
+        SharedFlood(name, plan.tags[name], elected[name] == bridge)
+        for name in sorted(receiving & elected.keys())
+    ]
     return SwitchMirror(
-        MirrorTarget(plan.owner(Section.INTERFACES.id(sensor.end)), plan.tags[network], ofport),
-        sensor_port,
-        tuple(links),
-        tuple(
-            _describe_port(source, numbers[bridge, source.end], source.network in elected) for source in local
-        ),
-        tuple(sorted({sender for name in receiving for sender in _list_senders(plan, name, sources)})),
-        tuple(
-            SharedFlood(name, plan.tags[name], elected[name] == bridge)
-            for name in sorted(receiving & elected.keys())
-        ),
+        target, sensor_port, tuple(links), tuple(ports), tuple(sorted(senders)), tuple(floods)
     )
 
 
@@ -131,10 +136,13 @@ def _describe_bridge(
 def _bridge_mirrors(
     sensors: Sequence[tuple[Sensor, list[_Source]]], plan: ForwardingPlan, numbers: PortNumbers
 ) -> dict[str, tuple[SwitchMirror, ...]]:
-    return {
-        bridge: tuple(filter(None, (_describe_bridge(plan, numbers, bridge, *entry) for entry in sensors)))
-        for bridge in (plan.bridges if sensors else ())
-    }
+    if not sensors:
+        return {}
+    by_bridge = {}
+    for bridge in plan.bridges:
+        mirrors = [_describe_bridge(plan, numbers, bridge, sensor, sources) for sensor, sources in sensors]
+        by_bridge[bridge] = tuple(mirror for mirror in mirrors if mirror)
+    return by_bridge
 
 
 def _flood_to_sensors(networks: SwitchNetworks, mirrors: Mapping[str, Sequence[SwitchMirror]]) -> None:

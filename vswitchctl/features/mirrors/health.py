@@ -44,8 +44,10 @@ def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
     for end, by_bridge in by_sensor.items():
         sensor = locate_sensor(topology, links, end)
         if sensor:
-            parts += [judge_path(stored, sensor, *entry) for entry in by_bridge.items()]
-            parts += [sensor] if sensor.bridge in local else []
+            for bridge, bridge_sources in by_bridge.items():
+                parts.append(judge_path(stored, sensor, bridge, bridge_sources))
+            if sensor.bridge in local:
+                parts.append(sensor)
     return parts
 
 
@@ -75,7 +77,8 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
     for source in sources:
         problem = find_mtu_problem(topology, mtus, source, bridge, sensor)
         if problem:
-            return fault(health=Health.DEGRADED, reason=problem[0], remedy=_as_sentence(problem[1]))
+            reason, remedy = problem
+            return fault(health=Health.DEGRADED, reason=reason, remedy=_as_sentence(remedy))
     return view(health=Health.OK)
 
 

@@ -20,6 +20,7 @@ from vswitchctl.topology.queries.nat import (
     outer_ranges,
 )
 from vswitchctl.topology.queries.routing import (
+    AnyNetwork,
     is_routed,
     routed_ipv6_prefixes,
     router_of,
@@ -38,12 +39,9 @@ def check_outside_networks(subject: Subject) -> Iterator[Issue]:
         path: Path = ("routers", name)
         keys = [key for key in ("nat", "floating", "forwards") if getattr(router, key)]
         if router.outside is None:
-            for key in keys[:1]:
-                yield Issue(
-                    (*path, key),
-                    "the router uses NAT but has no outside network",
-                    _suggest_outside_network(subject, router),
-                )
+            if keys:
+                remedy = _suggest_outside_network(subject, router)
+                yield Issue((*path, keys[0]), "the router uses NAT but has no outside network", remedy)
             continue
         where: Path = (*path, "outside")
         yield from subject.unknown("networks", router.outside, where)
@@ -64,15 +62,11 @@ def _suggest_outside_network(subject: Subject, router: Router) -> str:
     If possible, the advice suggests the network that contains the next hop of the default route.
     """
     via = next((route.via for route in router.routes if ip_network(route.to).prefixlen == 0), "")
-    candidates = (
-        name
-        for name in router.networks
-        if via and (network := subject.network(name)) is not None and is_routed(network, via)
-    )
-    name = next(candidates, None)
-    if name is None:
-        return "set 'outside' to the network that contains your upstream router, for example 'outside: wan'"
-    return f"write 'outside: {name}', and remove network '{name}' from the router's 'networks'"
+    for name in router.networks:
+        network = subject.network(name)
+        if via and network is not None and is_routed(network, via):
+            return f"write 'outside: {name}', and remove network '{name}' from the router's 'networks'"
+    return "set 'outside' to the network that contains your upstream router, for example 'outside: wan'"
 
 
 def _check_outside_network(subject: Subject, name: str, router: Router, network: Network) -> Iterator[Issue]:
@@ -178,28 +172,18 @@ class _OccupiedAddresses:
 
     def __init__(self, subject: Subject) -> None:
         topology = subject.topology
-        self._next_hops = {
-            int(IPv4Address(route.via))
-            for router in topology.routers.values()
-            for route in router.routes
-            if ":" not in route.via
-        }
+        self._next_hops = set[int]()
+        for router in topology.routers.values():
+            self._next_hops.update(
+                int(IPv4Address(route.via)) for route in router.routes if ":" not in route.via
+            )
         self._endpoints: dict[str, dict[int, str]] = {
             name: {} for name in group_routers_by_outside_network(topology)
         }
         for (name, address), end in subject.addresses.items():
             if name in self._endpoints and address.version == 4:
                 self._endpoints[name][int(address)] = end
-        self._edges = {
-            name: {
-                int(edge): subnet
-                for subnet in index_subnets(network.subnets if network is not None else ()).subnets
-                if subnet.version == 4 and subnet.prefixlen < 31
-                for edge in (subnet.network_address, subnet.broadcast_address)
-            }
-            for name in self._endpoints
-            for network in [subject.network(name)]
-        }
+        self._edges = {name: _find_subnet_edges(subject.network(name)) for name in self._endpoints}
 
     def issues(self, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
         """Report NAT addresses that collide with an endpoint, next hop, network or broadcast address."""
@@ -223,19 +207,32 @@ class _OccupiedAddresses:
             )
 
 
+def _find_subnet_edges(network: Network | None) -> dict[int, AnyNetwork]:
+    """Map the network address and the broadcast address of each IPv4 subnet to the subnet."""
+    if network is None:
+        return {}
+    edges: dict[int, AnyNetwork] = {}
+    for subnet in index_subnets(network.subnets).subnets:
+        if subnet.version == 4 and subnet.prefixlen < 31:
+            edges[int(subnet.network_address)] = subnet
+            edges[int(subnet.broadcast_address)] = subnet
+    return edges
+
+
 class _InnerSubnets:
     """An index that finds a router's inside networks by IP address."""
 
     def __init__(self, subject: Subject, router: Router) -> None:
-        networks = ((name, subject.network(name)) for name in dict.fromkeys(router.networks))
-        subnets = [
-            (name, subnet)
-            for name, network in networks
-            if network is not None
-            for subnet in index_subnets(network.subnets).subnets
-        ]
-        self._names = [name for name, _ in subnets]
-        self._index = SubnetIndex(subnet for _, subnet in subnets)
+        self._names: list[str] = []
+        subnets = []
+        for name in dict.fromkeys(router.networks):
+            network = subject.network(name)
+            if network is None:
+                continue
+            for subnet in index_subnets(network.subnets).subnets:
+                self._names.append(name)
+                subnets.append(subnet)
+        self._index = SubnetIndex(subnets)
 
     def networks_with(self, address: int) -> list[str]:
         return [self._names[position] for position in self._index.positions(4, address, address)]
@@ -314,7 +311,8 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
             )
     for network, hosts in uplink_hosts.items():
         joining = [places[bridge] for bridge in subject.joining_bridges.of(network)]
-        if hosts and (others := [host for host in joining if host not in hosts]):
+        others = [host for host in joining if host not in hosts]
+        if hosts and others:
             yield Issue(
                 ("networks", network, "libvirt"),
                 (

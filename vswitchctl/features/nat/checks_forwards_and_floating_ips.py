@@ -9,6 +9,7 @@ from ipaddress import IPv4Address, ip_address
 from operator import itemgetter
 
 from vswitchctl.model.document.nat import Forward
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Router
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.checks.vm_references import check_no_port_number, reference_issues, unknown_endpoint
@@ -65,11 +66,10 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
         if reference is None or inner_ends(subject.topology, router, text):
             continue
         by_mac = earlier[reference.network, reference.domain_name]
-        earlier_ip = (
-            by_mac.get(reference.mac) or by_mac.get("")
-            if reference.mac
-            else next(iter(by_mac.values()), None)
-        )
+        if reference.mac:
+            earlier_ip = by_mac.get(reference.mac) or by_mac.get("")
+        else:
+            earlier_ip = next(iter(by_mac.values()), None)
         if earlier_ip is not None:
             message = f"VM {shown(text)} already has the floating IP {earlier_ip}"
             remedy = (
@@ -104,10 +104,11 @@ def _check_joining_target(subject: Subject, router: Router, reference: VmName, p
 def _check_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
     topology = subject.topology
     ends = inner_ends(topology, router, text)
-    if not ends and (reference := parse_reference(text)):
+    reference = None if ends else parse_reference(text)
+    if reference:
         yield from _check_joining_target(subject, router, reference, path)
     elif not ends:
-        node, _, interface_name = text.partition(":")
+        node, interface_name = split_end(text)
         if subject.is_broken("nodes", node):
             return
         if node in topology.nodes and not interface_name:
@@ -133,7 +134,10 @@ def _check_target(subject: Subject, router: Router, text: str, path: Path) -> It
             "router"
         )
         yield Issue(path, message, f"specify one of these interfaces: {' or '.join(ends)}")
-    elif (interface := topology.interface(ends[0])) is not None:
+    else:
+        interface = topology.interface(ends[0])
+        if interface is None:
+            return
         if interface.network not in router.networks:
             message = (
                 f"endpoint '{ends[0]}' is in network '{interface.network}', which is not one of this "
@@ -155,7 +159,11 @@ def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str |
         address = ip_address(text)
     except ValueError:
         return None
-    return next(filter(None, (subject.addresses.get((name, address)) for name in router.networks)), None)
+    for name in router.networks:
+        end = subject.addresses.get((name, address))
+        if end:
+            return end
+    return None
 
 
 def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
@@ -199,7 +207,7 @@ def _check_forward_targets(
     for index, text in enumerate(forward.to):
         if text in valid_targets:
             continue
-        where: Path = (*path, "to", *([index] if len(forward.to) > 1 else []))
+        where: Path = (*path, "to", index) if len(forward.to) > 1 else (*path, "to")
         end, port = split_port(subject.topology, text)
         if end not in valid_targets:
             issues = list(_check_target(subject, router, end, where))

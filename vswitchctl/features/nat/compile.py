@@ -30,7 +30,12 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
         lans = plan.links.lans.get(network, {})
         translating = {(attached[hop.end], hop.mac) for hop in hops}
         for hop in hops:
-            end, switch = ("", lans[hop.end]) if hop.end in lans else (hop.end, attached[hop.end])
+            if hop.end in lans:
+                end = ""
+                switch = lans[hop.end]
+            else:
+                end = hop.end
+                switch = attached[hop.end]
             bridges = [bridge for bridge in plan.bridges_of(network) if (bridge, hop.mac) not in translating]
             locations.append(MacLocation(network, hop.mac, end, switch, hop.owner, bridges))
     return locations

@@ -26,15 +26,17 @@ def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str,
     """Return (router, inside address) for the VMs that only the topology on this host's disk places here."""
     if vms.admission.admitted is None:
         return frozenset()
-    return frozenset(
-        (Section.ROUTERS.id(router_name), inner_address(local, f"{name}:{mac}"))
-        for name, node in local.nodes.items()
-        if type(node) is Vm
-        for mac, interface in node.interfaces.items()
-        if not vms.admission.admits(vms.vif(VifKey(node.domain, mac)))
-        for router_name, router in local.routers.items()
-        if interface.network in router.networks
-    )
+    addresses = set[tuple[str, int | None]]()
+    for name, node in local.nodes.items():
+        if type(node) is not Vm:
+            continue
+        for mac, interface in node.interfaces.items():
+            if vms.admission.admits(vms.vif(VifKey(node.domain, mac))):
+                continue
+            for router_name, router in local.routers.items():
+                if interface.network in router.networks:
+                    addresses.add((Section.ROUTERS.id(router_name), inner_address(local, f"{name}:{mac}")))
+    return frozenset(addresses)
 
 
 @step(bridge_gateways, nat_plan, bridge_translations, _unadmitted_addresses, compare=True)
@@ -49,12 +51,12 @@ def gateways_with_nat(
     def with_addresses(bridge: str, gateway: LanGateway) -> LanGateway:
         outer = plan.on_lan(Section.NETWORKS.name_of(gateway.owner.entity))
         # An unadmitted VM may have been restarted on another host, so do not answer for its floating IP.
-        ceded = {
-            floating.address
-            for router in nats[bridge]
-            for floating in router.floating
-            if router.tag == gateway.tag and (router.owner.entity, floating.inner) in unadmitted
-        }.intersection(outer.own)
+        ceded = set[int]()
+        for router in nats[bridge]:
+            for floating in router.floating:
+                if router.tag == gateway.tag and (router.owner.entity, floating.inner) in unadmitted:
+                    ceded.add(floating.address)
+        ceded.intersection_update(outer.own)
         own = tuple(address for address in outer.own if address not in ceded)
         return replace(gateway, pool=outer.pool, own=own, others=(*outer.others, *sorted(ceded)))
 
@@ -74,12 +76,11 @@ def active_addresses(
 
     When an address first appears in the result, the daemon announces it on the physical LAN.
     """
-    return frozenset(
-        entry
-        for bridge, gateways in by_bridge.items()
-        for gateway in gateways
-        for entry in _gateway_addresses(bridge, gateway, nats[bridge], received)
-    )
+    answered = set[AnsweredGateway]()
+    for bridge, gateways in by_bridge.items():
+        for gateway in gateways:
+            answered.update(_gateway_addresses(bridge, gateway, nats[bridge], received))
+    return frozenset(answered)
 
 
 def _gateway_addresses(

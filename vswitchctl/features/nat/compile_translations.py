@@ -20,6 +20,7 @@ from vswitchctl.features.acl.compile_rules import PROTOCOLS
 from vswitchctl.features.routing.compile_routers import declared_macs
 from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, SwitchNat
 from vswitchctl.model.topology import Router, Topology
@@ -82,12 +83,12 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
 
 
 def _endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:
-    return {
-        text.partition("/")[0]: end
-        for end, interface in topology.endpoints().items()
-        if interface.network == network
-        for text in interface.ip
-    }
+    ends = {}
+    for end, interface in topology.endpoints().items():
+        if interface.network == network:
+            for text in interface.ip:
+                ends[strip_prefix_length(text)] = end
+    return ends
 
 
 class LanAddresses(NamedTuple):
@@ -122,38 +123,27 @@ class NatPlan:
         self._entries = {
             network: links.entry_bridges([network]) for network in group_routers_by_outside_network(topology)
         }
-        self._routers_by_network = {
-            network: {
-                name: _assign_hosts(
-                    replace(
-                        _compile_router(topology, name, numbers, tags, zones),
-                        lan=bool(links.lans.get(network)),
-                    ),
-                    *(topology, network, links, paths, here),
-                )
-                for name in names
-            }
-            for network, names in group_routers_by_outside_network(topology).items()
-        }
+        self._routers_by_network: dict[str, dict[str, SwitchNat]] = {}
+        for network, names in group_routers_by_outside_network(topology).items():
+            routers = {}
+            for name in names:
+                router = _compile_router(topology, name, numbers, tags, zones)
+                router = replace(router, lan=bool(links.lans.get(network)))
+                routers[name] = _assign_hosts(router, topology, network, links, paths, here)
+            self._routers_by_network[network] = routers
 
     def on_lan(self, network: str) -> LanAddresses:
         """Return the NAT addresses of all routers that use this outside network."""
-        routers = self._routers_by_network.get(network, {}).values()
-        floating = [
-            floating_ip for router in routers for floating_ip in router.floating if not floating_ip.pooled
-        ]
+        floating: list[FloatingNat] = []
+        single: list[int] = []
+        for router in self._routers_by_network.get(network, {}).values():
+            floating += [floating_ip for floating_ip in router.floating if not floating_ip.pooled]
+            single += router.single
         floating_addresses = {floating_ip.address for floating_ip in floating}
         return LanAddresses(
-            tuple(
-                sorted(
-                    address
-                    for router in routers
-                    for address in router.single
-                    if address not in floating_addresses
-                )
-            ),
-            tuple(sorted(floating_ip.address for floating_ip in floating if not floating_ip.elsewhere)),
-            tuple(sorted(floating_ip.address for floating_ip in floating if floating_ip.elsewhere)),
+            pool=tuple(sorted(address for address in single if address not in floating_addresses)),
+            own=tuple(sorted(floating_ip.address for floating_ip in floating if not floating_ip.elsewhere)),
+            others=tuple(sorted(floating_ip.address for floating_ip in floating if floating_ip.elsewhere)),
         )
 
     def at(self, bridge: str, hops: Mapping[str, list[NatHop]]) -> Iterator[SwitchNat]:
@@ -162,7 +152,9 @@ class NatPlan:
         `hops` gives the upstream next hops of each router, as seen from this bridge.
         """
         for network, bridges in self._entries.items():
-            for name, router in self._routers_by_network[network].items() if bridge in bridges else ():
+            if bridge not in bridges:
+                continue
+            for name, router in self._routers_by_network[network].items():
                 router_hops = tuple(sorted(hops.get(name, ())))
                 yield replace(router, hops=router_hops) if router_hops else router
 
@@ -178,11 +170,12 @@ def _compile_router(
     network = router.outside or ""
     ranges = [addresses for addresses, _ in outer_ranges(router)]
     gateways = {int(ip_address(text)) for text in topology.networks[network].gateway}
-    parts = (part for addresses in ranges for part in _split_at_gateways(addresses, gateways))
-    prefixes = {prefix for part in parts for prefix in part.prefixes}
-    all_addresses = {
-        address for addresses in ranges for address in range(addresses.first, addresses.last + 1)
-    }
+    prefixes = set[Prefix]()
+    all_addresses = set[int]()
+    for addresses in ranges:
+        all_addresses.update(range(addresses.first, addresses.last + 1))
+        for part in _split_at_gateways(addresses, gateways):
+            prefixes.update(part.prefixes)
     floating = tuple(_compile_floating_ips(topology, router))
     assigned = {floating_ip.number for floating_ip in floating}
     return SwitchNat(
@@ -223,12 +216,13 @@ def _inside_prefixes(
     outward = routes_to_outside(topology, router, 4)
     routes = [(route.to, route in outward) for route in router.routes]
     subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
+    subnets += [(text, True) for text in outer_network.subnets]
     # Subnets come after routes, so that a subnet overrides a route with the same prefix.
-    is_outside = {
-        prefix: outside
-        for text, outside in (*routes, *subnets, *((text, True) for text in outer_network.subnets))
-        if isinstance(prefix := ip_network(text), IPv4Network) and prefix.prefixlen
-    }
+    is_outside: dict[IPv4Network, bool] = {}
+    for text, outside in routes + subnets:
+        prefix = ip_network(text)
+        if isinstance(prefix, IPv4Network) and prefix.prefixlen:
+            is_outside[prefix] = outside
     is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
     inside: list[IPv4Network] = []
     for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
@@ -274,13 +268,16 @@ def _assign_hosts(
     if not lans or has_endpoint_as_next_hop(topology, declared):
         return router
     forwarded = {address for forward in router.forwards for address, _ in forward.targets}
-    bridges = {
-        inner: switch
-        for end, interface in topology.endpoints().items()
-        if interface.network in declared.networks
-        if (inner := inner_address(topology, end)) is not None
-        if (switch := links.attached[interface.network].get(end)) is not None
-    }
+    bridges = {}
+    for end, interface in topology.endpoints().items():
+        if interface.network not in declared.networks:
+            continue
+        inner = inner_address(topology, end)
+        if inner is None:
+            continue
+        switch = links.attached[interface.network].get(end)
+        if switch is not None:
+            bridges[inner] = switch
     floating = []
     for floating_ip in router.floating:
         uplink = _find_lan_uplink(bridges.get(floating_ip.inner), paths[network], lans)
@@ -328,7 +325,8 @@ def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat
 
 @step(routing_plan, ZONES, compare=True)
 def _router_zones(plan: ForwardingPlan, zones: Mapping[str, int]) -> dict[str, int]:
-    return {key: zones[key] for name in plan.topology.routers if (key := Section.ROUTERS.id(name)) in zones}
+    entities = [Section.ROUTERS.id(name) for name in plan.topology.routers]
+    return {entity: zones[entity] for entity in entities if entity in zones}
 
 
 @step(routing_plan, _router_zones)

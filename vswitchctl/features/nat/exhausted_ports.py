@@ -132,7 +132,8 @@ def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
 
 def _event(router: ExhaustedRouter) -> NewEvent:
     line = {"source": router.source} if router.source else {}
-    message = f"{router.text}{f' ({router.source})' if router.source else ''}: {router.remedy}"
+    location = f" ({router.source})" if router.source else ""
+    message = f"{router.text}{location}: {router.remedy}"
     return NewEvent(
         EventKind.NAT_EXHAUSTED,
         message,

@@ -34,7 +34,8 @@ def _measure_forwards(topology: Topology) -> Usage:
     forward_flows = Counter[Path]()
     for name, router in topology.routers.items():
         for index, forward in enumerate(router.forwards):
-            forward_flows["routers", name, "forwards", index] = flows = count_forward_flows(forward)
+            flows = count_forward_flows(forward)
+            forward_flows["routers", name, "forwards", index] = flows
             network_flows[router.outside or ""] += flows
     if not forward_flows:
         return Usage()

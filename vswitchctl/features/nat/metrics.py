@@ -61,8 +61,9 @@ def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
         for flow_cookie, (packets, byte_count) in bridge_counts.rules.items():
             kind = next((kind for first, kind in _KINDS if rule_number(flow_cookie) >= first), None)
             if kind is not None and rule_number(flow_cookie) != INSIDE_SOURCE_RULE:
-                total = sums[without_rule(flow_cookie), kind]
-                sums[without_rule(flow_cookie), kind] = total[0] + packets, total[1] + byte_count
+                key = without_rule(flow_cookie), kind
+                total_packets, total_bytes = sums[key]
+                sums[key] = total_packets + packets, total_bytes + byte_count
     for name, stored in sorted(intent.items()):
         for router, declared in stored.topology.routers.items():
             if declared.outside is not None:

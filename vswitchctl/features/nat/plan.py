@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.nat import Range
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.intent import Stored
@@ -36,7 +36,7 @@ class Claim(NamedTuple):
     network: str
     version: int
     addresses: Range
-    entity: str
+    entity: EntityId
     use: str
 
 
@@ -60,7 +60,9 @@ def _list_claims(topology: Topology, exits: Mapping[str, set[str]]) -> Iterator[
         )
 
     for name, router in topology.routers.items():
-        for addresses, key in outer_ranges(router) if router.outside in exits else ():
+        if router.outside not in exits:
+            continue
+        for addresses, key in outer_ranges(router):
             yield Claim(router.outside or "", 4, addresses, Section.ROUTERS.id(name), _NAT_USES[key])
     for network in exits:
         for gateway in topology.networks[network].gateway:
@@ -136,7 +138,10 @@ def _remedy(topology: Topology, claim: Claim) -> str:
 def refuse_older_hosts(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
     """Raise Conflict if a router sends IPv6 to its outside network, and a host cannot compile that."""
     names = [name for name, router in topology.routers.items() if routes_to_outside(topology, router, 6)]
-    if names and (older := hosts_before((0, 9, 0), topology.hosts, read_hosts())):
+    if not names:
+        return
+    older = hosts_before((0, 9, 0), topology.hosts, read_hosts())
+    if older:
         raise Conflict(
             f"{Section.ROUTERS.id(names[0])}: an IPv6 route to the outside network needs release 0.9.0, but "
             f"these hosts run an older one: {list_some(older)}",

@@ -82,9 +82,8 @@ class NatStandby(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the configuration, the gateway role or the set of live hosts has changed."""
-        old_state, new_state = (
-            (result.desired.answered, result.ovs and result.ovs.heard) for result in (before, after)
-        )
+        old_state = before.desired.answered, before.ovs and before.ovs.heard
+        new_state = after.desired.answered, after.ovs and after.ovs.heard
         interrupted = _interrupted_gateways(before, after)
         self._interruptions.extend(interrupted)
         if after.changes or interrupted or old_state != new_state:
@@ -100,7 +99,8 @@ class NatStandby(Worker, Watcher):
         heartbeats = last_pass.ovs and last_pass.ovs.heard
         inputs = tuple(self._list_shared_routers()), last_pass.desired.answered, heartbeats
         is_unchanged = inputs == self._last_inputs and not self._interruptions
-        if is_unchanged and (remaining := self._next_copy - time.monotonic()) > 0:
+        remaining = self._next_copy - time.monotonic()
+        if is_unchanged and remaining > 0:
             return remaining
         interval = self._look()
         self._last_inputs = inputs if interval == COPY_INTERVAL and not self._has_failed_copy else ()
@@ -146,7 +146,8 @@ class NatStandby(Worker, Watcher):
     def _forget_former_holders(self, zones: dict[Owner, tuple[int, Holder]]) -> None:
         """Drop the copies of each router that has lost its zone, because a refresh would restore them."""
         for owner, (zone, former) in self._zones.items():
-            if owner not in zones or zones[owner][0] != zone or not zones[owner][1].continues(former):
+            new_zone, holder = zones.get(owner, (None, former))
+            if new_zone != zone or not holder.continues(former):
                 self._copies.pop(owner, None)
         self._zones = zones
 
@@ -232,7 +233,9 @@ def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:
         for reason, count in table.inject(zone, copy.connections).items():
             LOG.warning(
                 "%s of host %s cannot be copied to this host, and would not survive a failover (%s)",
-                *(counted(count, "NAT connection"), copy.source, reason),
+                counted(count, "NAT connection"),
+                copy.source,
+                reason,
                 extra=about(owner),
             )
         return copy._replace(refresh_at=now + REFRESH_INTERVAL, tcp_refresh_at=now + TCP_REFRESH_INTERVAL)
@@ -258,12 +261,10 @@ def create_missing_connections(table: Conntrack, zone: int, connections: Collect
     if wanted:
         ends = {(entry.protocol, end) for entry in wanted for end in (entry.original, entry.reply)}
         present = select_transferable(lines).connections
-        table.end(
-            zone,
-            [
-                entry
-                for entry in present
-                if not ends.isdisjoint(((entry.protocol, entry.original), (entry.protocol, entry.reply)))
-            ],
-        )
+        conflicting = [
+            entry
+            for entry in present
+            if (entry.protocol, entry.original) in ends or (entry.protocol, entry.reply) in ends
+        ]
+        table.end(zone, conflicting)
         table.inject(zone, wanted)

@@ -43,11 +43,12 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
         self._may_have_timeouts = True
 
     def desired(self, inputs: SettingInputs) -> dict[_Table, Wanted[frozenset[int]]]:
-        return {
-            (datapath, bridge.topology): Wanted(zones, bridge)
-            for datapath, bridge in inputs.datapaths()
-            if (zones := zones_with_nat(inputs.intent[bridge.topology], inputs.host))
-        }
+        wanted = {}
+        for datapath, bridge in inputs.datapaths():
+            zones = zones_with_nat(inputs.intent[bridge.topology], inputs.host)
+            if zones:
+                wanted[datapath, bridge.topology] = Wanted(zones, bridge)
+        return wanted
 
     def apply(
         self, difference: Mapping[_Table, frozenset[int] | None], inputs: SettingInputs
@@ -63,11 +64,12 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
             waiting = Problem("waiting", self.describe_waiting(frozenset()))
             return dict.fromkeys(difference or [("", "")], waiting)
         self._may_have_timeouts = bool(difference)
-        return {
-            table: _describe_foreign_zone(min(foreign))
-            for table, zones in difference.items()
-            if (foreign := result.foreign_zones.intersection(zones or ()))
-        }
+        problems = {}
+        for table, zones in difference.items():
+            foreign = result.foreign_zones.intersection(zones or ())
+            if foreign:
+                problems[table] = _describe_foreign_zone(min(foreign))
+        return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         """Check for a full update of the flows, which may mean a new bridge."""

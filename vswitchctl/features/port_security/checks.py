@@ -104,6 +104,7 @@ def _check_group_pairs(subject: Subject, network: str, group: PortGroup, path: P
     The rules are the same as for a single interface.
     """
     for number, pair in enumerate(group.allowed):
+        owner = subject.macs.get((network, pair.mac or ""))
         if pair.mac is None and pair.ip is None:
             yield Issue((*path, number), *_EMPTY_PAIR)
         elif pair.mac is None and not subject.topology.networks[network].subnets:
@@ -112,7 +113,7 @@ def _check_group_pairs(subject: Subject, network: str, group: PortGroup, path: P
                 "only the NIC's MAC address and accepts any source IP address"
             )
             yield Issue((*path, number, "ip"), message, "add 'subnets' to the network", "warning")
-        elif owner := subject.macs.get((network, pair.mac or "")):
+        elif owner:
             message = (
                 f"MAC address {pair.mac} belongs to endpoint '{owner}' in this network, so frames for this "
                 "address would go to that endpoint"

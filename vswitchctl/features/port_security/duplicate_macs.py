@@ -91,16 +91,11 @@ def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) 
 
 def duplicate_events(duplicates: Iterable[DuplicateMac]) -> dict[FaultKey, NewEvent]:
     """Return one event for each port on which a second device uses the MAC address of an interface."""
-    return {
-        (
-            "mac",
-            duplicate.seen.topology,
-            duplicate.end,
-            duplicate.seen.bridge,
-            duplicate.seen.port,
-        ): _duplicate_event(duplicate)
-        for duplicate in duplicates
-    }
+    events: dict[FaultKey, NewEvent] = {}
+    for duplicate in duplicates:
+        seen = duplicate.seen
+        events["mac", seen.topology, duplicate.end, seen.bridge, seen.port] = _duplicate_event(duplicate)
+    return events
 
 
 def _duplicate_event(duplicate: DuplicateMac) -> NewEvent:

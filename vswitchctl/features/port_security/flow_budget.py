@@ -25,9 +25,8 @@ def _measure_allowed_pairs(topology: Topology) -> Usage:
             automatic = len(network.subnets) if network is not None and interface.chosen is not None else 0
             macs = {pair.mac for pair in interface.allowed if pair.mac is not None}
             node, name = split_end(end)
-            pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * max(
-                len(interface.ip), automatic
-            )
+            address_count = max(len(interface.ip), automatic)
+            pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * address_count
     for name, spec in topology.networks.items():
         for group_name, group in spec.portgroups.items():  # Assume one NIC per port group.
             macs = {pair.mac for pair in group.allowed if pair.mac is not None}

@@ -50,8 +50,10 @@ def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[S
     if step.table != PORT_SECURITY.id:
         field = "nw_src" if "nw_src" in fields else "ipv6_src"
         return source, _wrong_address(field, fields, source)
-    guard = next((_DROP_REASONS[part] for part in step.match.split(",") if part in _DROP_REASONS), None)
-    return source, guard.format(source.end) if guard else _wrong_mac_or_claim(fields, source)
+    for condition in step.match.split(","):
+        if condition in _DROP_REASONS:
+            return source, _DROP_REASONS[condition].format(source.end)
+    return source, _wrong_mac_or_claim(fields, source)
 
 
 def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
@@ -59,8 +61,9 @@ def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
     if _is_none_of("dl_src", fields, macs):
         reason = f"endpoint {source.end} may not send from MAC address {fields['dl_src']}"
         return _with_alternatives(reason, macs)
+    sending_macs = [mac for mac in macs if not _is_none_of("dl_src", fields, [mac])]
     for field, protocol in _INNER_MACS.items():
-        if _is_none_of(field, fields, [mac for mac in macs if not _is_none_of("dl_src", fields, [mac])]):
+        if _is_none_of(field, fields, sending_macs):
             reason = f"endpoint {source.end} may not use MAC address {fields[field]} in {protocol}"
             return _with_alternatives(reason, macs)
     for field, protocol in _CLAIMED_ADDRESSES.items():
@@ -96,12 +99,10 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
     if interface is None:
         return []
     pairs = [(source.mac, None), *((pair.mac or source.mac, pair.ip) for pair in interface.allowed)]
-    addresses = (
-        address
-        for mac, allowed in pairs
-        if not _is_none_of("dl_src", fields, [mac])
-        for address in ([allowed] if allowed else source.addresses(version))
-    )
+    addresses: list[str] = []
+    for mac, allowed in pairs:
+        if not _is_none_of("dl_src", fields, [mac]):
+            addresses += [allowed] if allowed else source.addresses(version)
     return [address for address in dict.fromkeys(addresses) if (":" in address) == (version == 6)]
 
 

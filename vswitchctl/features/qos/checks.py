@@ -221,13 +221,13 @@ def _check_burst_fits_frame(
 
 def _linux_bridges_by_endpoint(subject: Subject) -> dict[str, str]:
     """Map each endpoint that is linked to a Linux bridge to the name of that bridge."""
-    return {
-        end: peer
-        for wired in subject.wired
-        for end, _, peer in wired.nodes
-        if isinstance(subject.topology.nodes.get(split_end(peer).node), LinuxBridge)
-        and subject.topology.interface(end) is not None
-    }
+    bridges = {}
+    for wired in subject.wired:
+        for end, _, peer in wired.nodes:
+            node = subject.topology.nodes.get(split_end(peer).node)
+            if isinstance(node, LinuxBridge) and subject.topology.interface(end) is not None:
+                bridges[end] = peer
+    return bridges
 
 
 def unused_profile_notes(topology: Topology, sources: Mapping[str, str]) -> Iterator[Finding]:

@@ -141,8 +141,10 @@ def _warn_unenforced_by_nat(
         if router.outside
     }
     routers = router_of(topology)
+    if not exits:
+        return
     unqueued = list[str]()
-    for end in senders if exits else ():
+    for end in senders:
         interface = topology.interface(end)
         uplinks = exits.get(routers.get(interface.network, ""), ()) if interface else ()
         if uplinks and not any(end in queued_by_uplink.get(uplink, ()) for uplink in uplinks):

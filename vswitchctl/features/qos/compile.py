@@ -129,11 +129,11 @@ def _port_limits(
     if not marks_packets and not meters:
         return {}
     facts = Facts(system_datapath=system_datapath)
-    min_bursts = {
-        name: MIN_KERNEL_BURST
-        for name in {bridge for bridge, _ in ports}
-        if isinstance(node := layout.nodes.get(name), Bridge) and datapath_type(node, facts) == "system"
-    }
+    min_bursts = {}
+    for name in {bridge for bridge, _ in ports}:
+        node = layout.nodes.get(name)
+        if isinstance(node, Bridge) and datapath_type(node, facts) == "system":
+            min_bursts[name] = MIN_KERNEL_BURST
     return {
         end: port_limits(layout, meters, end, items, min_bursts.get(bridge, 0))
         for bridge, end in ports
@@ -148,7 +148,9 @@ def _limited_receivers(
     """Map each network to the switches that have an endpoint with an inbound rate limit."""
     limited = {name for name, profile in layout.qos.items() if _needs_inbound_meter(profile)}
     switches: dict[str, set[str]] = {}
-    for end, endpoint in endpoints.items() if limited else ():
+    if not limited:
+        return switches
+    for end, endpoint in endpoints.items():
         network = endpoint.interface.network
         if endpoint.interface.qos in limited and end in links.attached[network]:
             switches.setdefault(network, set()).add(links.attached[network][end])
@@ -163,16 +165,13 @@ def _links_to_limits(
 
     A network is included only if one of its endpoints on another bridge has an inbound rate limit.
     """
-    if not receivers:
-        return {}
-    return {
-        (bridge, network): numbers_towards(
-            numbers, bridge, (branch.switch for branch in plan.branches(network, bridge))
-        )
-        for network, switches in receivers.items()
-        for bridge in plan.bridges_of(network)
-        if switches != {bridge}
-    }
+    links = {}
+    for network, switches in receivers.items():
+        for bridge in plan.bridges_of(network):
+            if switches != {bridge}:
+                neighbours = (branch.switch for branch in plan.branches(network, bridge))
+                links[bridge, network] = numbers_towards(numbers, bridge, neighbours)
+    return links
 
 
 def _flood_separately(networks: SwitchNetworks, links: Mapping[tuple[str, str], tuple[int, ...]]) -> None:

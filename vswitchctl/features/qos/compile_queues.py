@@ -104,11 +104,12 @@ def _queues(
 @step(host_wiring, _queues)
 def port_queues(wiring: Wiring, queues: _Queues) -> dict[PortKey, QueuesSpec]:
     """Return the QoS queues of each bridge port. Stopped VMs are skipped, because they have no port."""
-    return {
-        key: spec
-        for place, spec in queues.ports.items()
-        if (key := wiring.bonds.get(place) or wiring.ports.get(place)) is not None
-    }
+    specs = {}
+    for place, spec in queues.ports.items():
+        key = wiring.bonds.get(place) or wiring.ports.get(place)
+        if key is not None:
+            specs[key] = spec
+    return specs
 
 
 @step(_queues)

@@ -120,13 +120,14 @@ def may_have_queues(topology: Topology) -> bool:
 
 def attachments(topology: Topology) -> Mapping[str, str]:
     """Map each interface and uplink to the Open vSwitch bridge to which it is linked."""
-    return {
-        end: peer
-        for link in topology.links
-        for end, peer in link.ways
-        if isinstance(topology.nodes.get(peer), Bridge)
-        and (topology.interface(end) is not None or isinstance(topology.nodes.get(end), Uplink))
-    }
+    bridges = {}
+    for link in topology.links:
+        for end, peer in link.ways:
+            if not isinstance(topology.nodes.get(peer), Bridge):
+                continue
+            if topology.interface(end) is not None or isinstance(topology.nodes.get(end), Uplink):
+                bridges[end] = peer
+    return bridges
 
 
 def queued_ports(
@@ -156,12 +157,10 @@ def queued_ports(
         rate = queue_rate(topology, end)
         if not rate and not isinstance(topology.nodes.get(end), Uplink):
             continue
-        sender_rates = {
-            sender: min_rate
-            for domain in sorted(reached)
-            for sender, min_rate in guaranteed.get((bridge_groups[bridge], domain), {}).items()
-            if sender != end
-        }
+        sender_rates: dict[str, int] = {}
+        for domain in sorted(reached):
+            sender_rates |= guaranteed.get((bridge_groups[bridge], domain), {})
+        sender_rates.pop(end, None)
         if rate or sender_rates:
             yield QueuedPort(end, rate, sender_rates)
 
@@ -181,7 +180,9 @@ def find_unsupported_queues(
 
     Each result is a (name, bridge) pair.
     """
-    for end, bridge in attachments(topology).items() if may_have_queues(topology) else ():
+    if not may_have_queues(topology):
+        return
+    for end, bridge in attachments(topology).items():
         node = topology.nodes[bridge]
         if not isinstance(node, Bridge) or on_kernel(node):
             continue
@@ -228,5 +229,5 @@ def _networks(topology: Topology, end: str) -> tuple[str, ...]:
     if interface is not None:
         return (interface.network,)
     if isinstance(node, Uplink):
-        return (*([node.network] if node.network else []), *node.trunk)
+        return (node.network, *node.trunk) if node.network else tuple(node.trunk)
     return ()

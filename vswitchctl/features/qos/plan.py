@@ -46,22 +46,20 @@ def refuse_uplink_queues(
     if not may_have_queues(here):
         return
     ends = attachments(here)
-    ports = {
-        device: port
-        for port in queued_ports(here, lambda bridge: datapath_type(bridge, facts) == "system", ends, ends)
-        if isinstance(node := here.nodes.get(port.end), Uplink)
-        for device in node.interfaces
-    }
+    ports = {}
+    for port in queued_ports(here, lambda bridge: datapath_type(bridge, facts) == "system", ends, ends):
+        node = here.nodes.get(port.end)
+        if isinstance(node, Uplink):
+            for device in node.interfaces:
+                ports[device] = port
     if not ports:
         return
     existing_qdiscs = qdiscs()
     link_speeds = speeds(ports.keys())
-    queued = {
-        device
-        for key, spec in ovs.owned.ports.items()
-        if spec.queues is not None
-        for device in spec.devices(key.name)
-    }
+    queued = set[str]()
+    for key, spec in ovs.owned.ports.items():
+        if spec.queues is not None:
+            queued.update(spec.devices(key.name))
     for device, port in ports.items():
         if device in existing_qdiscs and device not in queued:
             raise Conflict(
@@ -89,15 +87,12 @@ def refuse_uplink_queues(
 def _refuse_rate_above_link_speed(device: str, port: QueuedPort, speed: int) -> None:
     wanted = max(port.rate, port.promised)
     if speed and wanted > speed:
+        if port.rate == wanted:
+            demand = f"the uplink's rate is {rate_text(wanted)}"
+        else:
+            demand = f"the guaranteed rates on this uplink add up to {rate_text(wanted)}"
         message = (
-            f"nodes/{port.end}: the uplink's rate is {rate_text(wanted)}, but the link speed of device "
-            f"'{device}' is only {rate_text(speed)}"
-            if port.rate == wanted
-            else (
-                f"nodes/{port.end}: the guaranteed rates on this uplink add up to {rate_text(wanted)}, but "
-                "the "
-                f"link speed of device '{device}' is only {rate_text(speed)}"
-            )
+            f"nodes/{port.end}: {demand}, but the link speed of device '{device}' is only {rate_text(speed)}"
         )
         raise Conflict(message, "lower the rates, or connect the device to a faster port")
 
@@ -125,15 +120,13 @@ def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[s
     for kind in sorted(types):
         max_id = most_meters(kind)
         if max_id is not None and max_id < needed:
+            if max_id:
+                lack = f"only {max_id} meters, but the rate limits need meter IDs up to {needed}"
+            else:
+                lack = "no meters"
             message = (
-                (
-                    f"the {kind} datapath of this host has only {max_id} meters, but the rate limits need "
-                    "meter IDs "
-                    f"up to {needed}, so max_rate, max_pps and storm would have no effect"
-                )
-                if max_id
-                else f"the {kind} datapath of this host has no meters, so max_rate, max_pps and storm would "
-                "have no effect"
+                f"the {kind} datapath of this host has {lack}, so max_rate, max_pps and storm would have "
+                "no effect"
             )
             raise Conflict(
                 message,

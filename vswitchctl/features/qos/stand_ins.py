@@ -25,11 +25,10 @@ def with_stand_ins(subject: Subject) -> Topology:
         profile = topology.qos.get(group.interface.qos or "")
         if profile is None or (profile.min_rate is None and profile.mechanism != "queue"):
             continue
-        bridges = {
-            bridge + role: bridge
-            for bridge in subject.joining_bridges.of(group.interface.network)
-            for role in (_SENDER, _RECEIVER)
-        }
+        bridges = {}
+        for bridge in subject.joining_bridges.of(group.interface.network):
+            bridges[bridge + _SENDER] = bridge
+            bridges[bridge + _RECEIVER] = bridge
         interfaces = dict.fromkeys(bridges, group.interface)
         nodes[group.end] = group.node.model_copy(update={"interfaces": interfaces})
         links += [Link.model_construct(ends=(f"{group.end}:{name}", bridges[name])) for name in bridges]

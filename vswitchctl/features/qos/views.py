@@ -112,11 +112,10 @@ def queue_views(
         number = names.ofports.get(entry.port)
         spec = names.ports.get(entry.port)
         port_counts = by_port.get((entry.port.bridge, number or 0), {})
-        sent = [
-            port_counts[queue]
-            for queue in (port_counts if entry.number is None else [entry.number])
-            if queue in port_counts
-        ]
+        if entry.number is None:
+            sent = list(port_counts.values())
+        else:
+            sent = [port_counts[entry.number]] if entry.number in port_counts else []
         views.append(
             QueueView(
                 bridge=entry.port.bridge, port=entry.port.name, ofport=number,

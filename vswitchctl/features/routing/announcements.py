@@ -149,7 +149,8 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
             for bridge, node, number in link_ports(topology.name, infrastructure_links(topology), last)
             if (bridge, number) not in down
         }
-        current = self._outer[topology.name] = placements(topology, ports)
+        current = placements(topology, ports)
+        self._outer[topology.name] = current
         return [address for address, placement in current.items() if former.get(address) != placement]
 
 
@@ -170,23 +171,24 @@ def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
     name).
     """
     numbers = {} if last.ovs is None else last.ovs.ofports
-    return {
-        (key.bridge, HOST_END.format(name)): number
-        for name, node in stored.topology.nodes.items()
-        if isinstance(node, Uplink) and node.shared_with_host
-        for device in map(host_port_peer, node.interfaces)
-        for key, number in numbers.items()
-        if key.name == device
-    }
+    ports = {}
+    for name, node in stored.topology.nodes.items():
+        if not isinstance(node, Uplink) or not node.shared_with_host:
+            continue
+        for device in map(host_port_peer, node.interfaces):
+            for key, number in numbers.items():
+                if key.name == device:
+                    ports[key.bridge, HOST_END.format(name)] = number
+    return ports
 
 
 def _has_same_layout(before: Stored, now: Stored) -> bool:
     """Return whether two versions of a topology have identical nodes, links, networks and routers."""
-    old_parts, new_parts = (
-        (version.topology.nodes, version.topology.links, version.topology.networks, version.topology.routers)
-        for version in (before, now)
+    old = before.topology
+    new = now.topology
+    return same(
+        (old.nodes, old.links, old.networks, old.routers), (new.nodes, new.links, new.networks, new.routers)
     )
-    return same(old_parts, new_parts)
 
 
 def _ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
+from typing import NamedTuple
 
+from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.topology import Bridge, Network, Router, RouterRoute
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
@@ -47,7 +49,9 @@ def check_gateways(subject: Subject) -> Iterator[Issue]:
             )
         seen: dict[AnyNetwork, str] = {}
         for number, text in enumerate(network.gateway):
-            path: Path = ("networks", name, "gateway", *([number] if len(network.gateway) > 1 else []))
+            path: Path = ("networks", name, "gateway")
+            if len(network.gateway) > 1:
+                path = (*path, number)
             owner = subject.addresses.get((name, ip_address(text)))
             if owner is not None:
                 yield Issue(
@@ -180,6 +184,14 @@ def _check_connected_tenants(subject: Subject, router: Router, path: Path) -> It
             )
 
 
+class _RouterSubnet(NamedTuple):
+    """A subnet, with the position of its network in the router's list."""
+
+    subnet: AnyNetwork
+    position: int
+    network: str
+
+
 def check_subnet_overlaps(subject: Subject) -> Iterator[Issue]:
     """Check that the subnets of different tenants do not overlap within one router.
 
@@ -187,22 +199,25 @@ def check_subnet_overlaps(subject: Subject) -> Iterator[Issue]:
     """
     networks = subject.topology.networks
     for name, router in subject.topology.routers.items():
-        subnets = [
-            (subnet, number, network)
-            for number, network in enumerate(router.networks)
-            if network in networks
-            for subnet in routed_subnets(networks[network])
-        ]
-        enclosing: list[tuple[AnyNetwork, int, str]] = []
+        subnets: list[_RouterSubnet] = []
+        for number, network in enumerate(router.networks):
+            if network in networks:
+                subnets += [
+                    _RouterSubnet(subnet, number, network) for subnet in routed_subnets(networks[network])
+                ]
+        enclosing: list[_RouterSubnet] = []
         # Two subnets overlap only if one subnet contains the other. Sorting puts the larger subnet first.
-        for entry in sorted(subnets, key=lambda item: (item[0].version, item[0], item[1])):
-            while enclosing and not _overlap(entry[0], enclosing[-1][0]):
+        for entry in sorted(subnets, key=lambda item: (item.subnet.version, item.subnet, item.position)):
+            while enclosing and not _overlap(entry.subnet, enclosing[-1].subnet):
                 enclosing.pop()
             for outer_entry in enclosing:
-                (a, _, first), (b, number, second) = sorted((entry, outer_entry), key=lambda item: item[1])
-                if networks[first].tenant != networks[second].tenant:
-                    message = f"subnet {b} of network '{second}' overlaps subnet {a} of network '{first}'"
-                    path: Path = ("routers", name, "networks", number)
+                first, second = sorted((entry, outer_entry), key=lambda item: item.position)
+                if networks[first.network].tenant != networks[second.network].tenant:
+                    message = (
+                        f"subnet {second.subnet} of network '{second.network}' overlaps subnet "
+                        f"{first.subnet} of network '{first.network}'"
+                    )
+                    path: Path = ("routers", name, "networks", second.position)
                     yield Issue(
                         path,
                         message,
@@ -334,7 +349,8 @@ def _check_next_hop_location(
         )
     floating = subject.allowed.get((network, ip_address(route.via)), ())
     if owner is not None or (floating and route.mac is None):
-        for end in dict.fromkeys([*([owner] if owner is not None else []), *floating]):
+        ends = floating if owner is None else (owner, *floating)
+        for end in dict.fromkeys(ends):
             yield from _check_next_hop_port_security(subject, route, end, path)
         return
     uplinks = subject.uplinks.get(network, ())
@@ -365,7 +381,7 @@ def _check_next_hop_port_security(
 
     For example, a VM that is the next hop for 10.9.0.0/24 must be allowed to send from that prefix.
     """
-    network, _, group = end.partition("/")
+    network, group = split_portgroup(end)
     interface = (
         subject.topology.networks[network].portgroups[group] if group else subject.topology.interface(end)
     )

@@ -63,7 +63,12 @@ def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocatio
         lans = plan.links.lans.get(network, {})
         resolved = {(attached[hop.uplink], hop.mac) for hop in hops if hop.asked is not None}
         for mac, hop in {hop.mac: hop for hop in hops}.items():
-            end, switch = ("", lans[hop.uplink]) if hop.uplink in lans else (hop.uplink, attached[hop.uplink])
+            if hop.uplink in lans:
+                end = ""
+                switch = lans[hop.uplink]
+            else:
+                end = hop.uplink
+                switch = attached[hop.uplink]
             bridges = [bridge for bridge in plan.bridges_of(network) if (bridge, mac) not in resolved]
             locations.append(MacLocation(network, mac, end, switch, hop.owner, bridges))
     return locations

@@ -40,12 +40,11 @@ def _network_entries(
     members: Mapping[str, Endpoint],
     compiled: Mapping[str, Endpoint],
 ) -> list[Neighbour]:
-    return [
-        entry
-        for end, endpoint in members.items()
-        if end not in compiled
-        for entry in items.get(end, _endpoint_entries, network, tag, endpoint)
-    ]
+    entries: list[Neighbour] = []
+    for end, endpoint in members.items():
+        if end not in compiled:
+            entries += items.get(end, _endpoint_entries, network, tag, endpoint)
+    return entries
 
 
 def _endpoint_entries(network: Network, tag: int, endpoint: Endpoint) -> list[Neighbour]:

@@ -15,6 +15,7 @@ from vswitchctl.features.routing.compile_routers import (
     declared_macs,
 )
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
@@ -59,12 +60,7 @@ class NextHopProbes:
         uplinks_by_mac: dict[int, list[str]] = defaultdict(list)
         for hop in outside:
             uplinks_by_mac[hop.mac].append(hop.uplink)
-        learned_hops = {
-            (bridge, hop.ofport, hop.mac): hop
-            for bridge, hops in learned.items()
-            for hop in hops
-            if hop.tag == tag
-        }
+        learned_hops = _index_learned_hops(learned, tag)
         endpoints: Mapping[str, str] | None = None
         for name, via in self._next_hops[network]:
             address = ip_address(via)
@@ -76,27 +72,31 @@ class NextHopProbes:
             unplaced = NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
             mac = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
             if mac in uplinks_by_mac:
-                probes = [
-                    replace(probe, learned=learned_hops.get((probe.bridge, probe.ofport, mac)))
-                    for uplink in uplinks_by_mac[mac]
-                    for probe in self._at_end(unplaced, uplink, mac if via in macs else 0)
-                ]
-            elif not (probes := list(self._at_virtual_ip(unplaced))):
-                endpoints = self._endpoints(network) if endpoints is None else endpoints
-                end = endpoints.get(via)
-                if end is not None:
-                    probes = list(self._at_end(unplaced, end, mac_number(topology.endpoint_mac(end))))
+                probes = []
+                declared_mac = mac if via in macs else 0
+                for uplink in uplinks_by_mac[mac]:
+                    for probe in self._at_end(unplaced, uplink, declared_mac):
+                        learned_hop = learned_hops.get((probe.bridge, probe.ofport, mac))
+                        probes.append(replace(probe, learned=learned_hop))
+            else:
+                probes = list(self._at_virtual_ip(unplaced))
+                if not probes:
+                    if endpoints is None:
+                        endpoints = self._endpoints(network)
+                    end = endpoints.get(via)
+                    if end is not None:
+                        probes = list(self._at_end(unplaced, end, mac_number(topology.endpoint_mac(end))))
             for probe in probes:
                 self._probes[probe.bridge].append(replace(probe, sources=tuple(self._sources(probe))))
 
     def _endpoints(self, network: str) -> dict[str, str]:
         """Map each declared IP address in a network to the name of its endpoint."""
-        return {
-            text.partition("/")[0]: end
-            for end, interface in self._topology.endpoints().items()
-            if interface.network == network
-            for text in interface.ip
-        }
+        ends = {}
+        for end, interface in self._topology.endpoints().items():
+            if interface.network == network:
+                for text in interface.ip:
+                    ends[strip_prefix_length(text)] = end
+        return ends
 
     def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
         """Yield a copy of `probe` for each local bridge that connects to the endpoint or uplink `end`.
@@ -139,3 +139,15 @@ class NextHopProbes:
                     host_bits = ADDRESS_BITS[source.version] - length
                     if first >> host_bits == probe.address >> host_bits and probe.mac in (0, source.mac):
                         yield source
+
+
+def _index_learned_hops(
+    learned: Mapping[str, Sequence[NextHop]], tag: int
+) -> dict[tuple[str, int, int], NextHop]:
+    """Return the resolved next hops of one network by their bridge, port number and MAC address."""
+    index = {}
+    for bridge, hops in learned.items():
+        for hop in hops:
+            if hop.tag == tag:
+                index[bridge, hop.ofport, hop.mac] = hop
+    return index

@@ -11,6 +11,7 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.features.routing.compile_virtual_ips import RouterVirtualIps
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, Topology
@@ -99,18 +100,17 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
     """Yield the external next hops of a network, such as physical routers, once for each uplink."""
     seen: set[int] = set()
     routers = {name: router for name, router in topology.routers.items() if network in networks_of(router)}
-    routes = [
-        (name, route)
-        for name, router in routers.items()
-        for route in router.routes
-        if next_hop_network(topology, router, route) == network
-    ]
+    routes = []
+    for name, router in routers.items():
+        for route in router.routes:
+            if next_hop_network(topology, router, route) == network:
+                routes.append((name, route))
     if not routes:
         return
     macs = {via: mac for router in routers.values() for via, mac in declared_macs(router).items()}
-    endpoint_ips = _declared_addresses(topology, network) | (
-        _allowed_host_addresses(topology, network) - {ip_address(via) for via in macs}
-    )
+    hops_with_mac = {ip_address(via) for via in macs}
+    virtual_ips = _allowed_host_addresses(topology, network) - hops_with_mac
+    endpoint_ips = _declared_addresses(topology, network) | virtual_ips
     for name, route in routes:
         via = ip_address(route.via)
         if via in endpoint_ips:
@@ -130,12 +130,11 @@ def declared_macs(router: Router) -> dict[str, str]:
 
 
 def _declared_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
-    return frozenset(
-        ip_interface(text).ip
-        for interface in topology.endpoints().values()
-        if interface.network == network
-        for text in interface.ip
-    )
+    addresses = set[AnyAddress]()
+    for interface in topology.endpoints().values():
+        if interface.network == network:
+            addresses.update(ip_interface(text).ip for text in interface.ip)
+    return frozenset(addresses)
 
 
 def _allowed_host_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
@@ -190,7 +189,7 @@ def _compile_router(
 def _outside_hop_mac(topology: Topology, router: Router, via: str) -> str:
     """Return the MAC address of an IPv6 next hop in the outside network, or its placeholder."""
     for end, interface in topology.endpoints().items():
-        if interface.network == router.outside and via in (text.partition("/")[0] for text in interface.ip):
+        if interface.network == router.outside and via in map(strip_prefix_length, interface.ip):
             return topology.endpoint_mac(end)
     sharing = (other for other in topology.routers.values() if other.outside == router.outside)
     macs = {address: mac for other in sharing for address, mac in declared_macs(other).items()}

@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
@@ -64,7 +65,7 @@ def _shared_addresses(members: list[tuple[str, Interface]]) -> Iterator[tuple[st
         for text in interface.ip:
             own_address = host_range(text)
             if any(addresses.covers(own_address) and ends != {end} for addresses, ends in users.items()):
-                yield end, text.partition("/")[0]
+                yield end, strip_prefix_length(text)
 
 
 def _virtual_ip_ranges(
@@ -107,7 +108,8 @@ def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[
         owner = Owner(topology.name, Section.INTERFACES.id(end))
         pairs = [(mac, text) for text in shared_ips[end]]
         for pair in interface.allowed:
-            pairs += [(pair.mac or mac, text) for text in ([pair.ip] if pair.ip else shared_ips[end])]
+            texts = [pair.ip] if pair.ip else shared_ips[end]
+            pairs += [(pair.mac or mac, text) for text in texts]
         for sender, text in pairs:
             for ip_range in intersect_with_subnets(ip_network(text), subnets):
                 prefix = int(ip_range.network_address), ip_range.prefixlen

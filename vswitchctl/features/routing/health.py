@@ -19,7 +19,7 @@ from vswitchctl.features.routing.next_hop_prober import Address, address_of, pro
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.health_parts import PartKind
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
@@ -140,9 +140,10 @@ def _explanations(topology: Topology, probes: Sequence[NextHopProbe], host: str)
     for probe in probes:
         if _is_behind_uplink(topology, probe):
             yield from uplink_causes(topology, host, probe.end)
-        for source in () if probe.end else probe.sources:
-            node, _ = split_end(Section.INTERFACES.name_of(source.owner.entity))
-            yield from host_causes(daemons(topology).get(node) or host)
+        if not probe.end:
+            for source in probe.sources:
+                node = split_end(Section.INTERFACES.name_of(source.owner.entity)).node
+                yield from host_causes(daemons(topology).get(node) or host)
     yield vlan_cause(topology.name, probes[0].network)
 
 
@@ -164,18 +165,15 @@ def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]
     if not hops:
         return
     hosts = daemons(topology)
-    local_addresses = {
-        (interface.network, text.partition("/")[0])
-        for end, interface in topology.endpoints().items()
-        if (hosts.get(split_end(end).node) or stored.home) == host
-        for text in interface.ip
-    }
-    local_macs = {
-        (network, hop.mac)
-        for network in {network for _, network, _, _ in hops if network}
-        for hop in outside_hops(topology, network)
-        if hop.uplink in uplinks and uplinks[hop.uplink].host == host
-    }
+    local_addresses = set[tuple[str, str]]()
+    for end, interface in topology.endpoints().items():
+        if (hosts.get(split_end(end).node) or stored.home) == host:
+            local_addresses.update((interface.network, strip_prefix_length(text)) for text in interface.ip)
+    local_macs = set[tuple[str, int]]()
+    for network in {network for _, network, _, _ in hops if network}:
+        for hop in outside_hops(topology, network):
+            if hop.uplink in uplinks and uplinks[hop.uplink].host == host:
+                local_macs.add((network, hop.mac))
 
     def is_probed(network: str, via: str, mac: str | None) -> bool:
         number = mac_number(mac or topology.next_hop_mac(network, via))

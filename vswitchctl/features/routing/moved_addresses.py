@@ -134,9 +134,9 @@ def find_moved_addresses(
     """
     gateways = (address for address, holder in before.items() if not holder.end)
     order = {address: index for index, address in enumerate(gateways)}
-    last_gone = {address[1:]: address for address in order if address not in now}
+    last_gone = {(address.version, address.number): address for address in order if address not in now}
     for address, holder in now.items():
-        gone = None if holder.end else last_gone.get(address[1:])
+        gone = None if holder.end else last_gone.get((address.version, address.number))
         predecessor = gone if gone and order[gone] > order.get(address, -1) else address
         former = before.get(predecessor, holder)
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
@@ -169,7 +169,8 @@ class AnnouncementPorts:
         """
         paths = self._networks.get(network)
         if paths is None:
-            paths = self._networks[network] = forwarding(self._topology, network, self._wires)
+            paths = forwarding(self._topology, network, self._wires)
+            self._networks[network] = paths
         for bridge in sorted(paths.switches & self._bridges):
             towards_holder = (
                 holder.end if holder.switch == bridge else paths.next_hop.get((bridge, holder.switch))

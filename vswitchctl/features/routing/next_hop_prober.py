@@ -91,7 +91,8 @@ def probe_next_hops(
         except Unreachable as error:
             errors[name] = error
     replied: set[Address] = set()
-    began = next_request = time.monotonic()
+    began = time.monotonic()
+    next_request = began
     deadline = began + PROBE_TIMEOUT + COUNTER_DELAY
     interval = POLL_INTERVAL
     while bridges:

@@ -30,11 +30,18 @@ def placements(topology: Topology, ports: Mapping[tuple[str, str], int]) -> dict
     `ports` maps (bridge, connected node) to an OpenFlow port number.
     """
     uplinks = {
-        network: frozenset(
-            (bridge, port, node.trunk.get(network))
-            for (bridge, end), port in ports.items()
-            if isinstance(node := topology.nodes.get(end), Uplink) and network in (node.network, *node.trunk)
-        )
+        network: _find_uplinks(topology, network, ports)
         for network in group_routers_by_outside_network(topology)
     }
     return {address: Placement(use, uplinks[address.network]) for address, use in outer_uses(topology)}
+
+
+def _find_uplinks(
+    topology: Topology, network: str, ports: Mapping[tuple[str, str], int]
+) -> frozenset[tuple[str, int, int | None]]:
+    uplinks = set()
+    for (bridge, end), port in ports.items():
+        node = topology.nodes.get(end)
+        if isinstance(node, Uplink) and network in (node.network, *node.trunk):
+            uplinks.add((bridge, port, node.trunk.get(network)))
+    return frozenset(uplinks)

@@ -37,7 +37,10 @@ _LENGTH_CHECK_PATTERN = re.compile(r"check_pkt_larger\((\d+)\)")
 
 def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
     begins_with_lookup = context.walk.steps[steps.numbers[0]].table == ROUTE.id
-    if begins_with_lookup and (stage := _router_stage(context, steps.numbers)) is not None:
+    if not begins_with_lookup:
+        return
+    stage = _router_stage(context, steps.numbers)
+    if stage is not None:
         yield stage
 
 
@@ -93,11 +96,8 @@ def _explain_router_drop(context: Context, number: int, router: str) -> str:
             f"dropped: address {address} belongs to {router}. At its own addresses, a router accepts only "
             "ping packets"
         )
-    return (
-        f"dropped: {router} does not forward packets from this source address"
-        if "_src=" in step.match
-        else f"dropped: {router} does not forward packets to {address}"
-    )
+    packets = "from this source address" if "_src=" in step.match else f"to {address}"
+    return f"dropped: {router} does not forward packets {packets}"
 
 
 def _destination_at(context: Context, number: int) -> str:
@@ -132,9 +132,9 @@ def _explain_unresolved(drop: Drop) -> Decision:
         for number in walk.way_to(last)
         if walk.steps[number].table in ROUTE_TABLE_IDS
     ]
-    route = next((owner_of_step for owner_of_step in owners if owner_of_step and owner_of_step[1]), None)
+    routes = [(owner, rule) for owner, rule in filter(None, owners) if rule]
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
-    target = address if route is None else f"the next hop of {origins.rule_words(*route)}"
+    target = f"the next hop of {origins.rule_words(*routes[0])}" if routes else address
     return drop.with_reason(
         f"no interface has announced {target} by ARP or neighbour discovery; the gateway will try to "
         "resolve the address when real traffic is sent to that address"

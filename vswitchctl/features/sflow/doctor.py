@@ -15,7 +15,11 @@ _finding = partial(FindingView, area="switch", check="sFlow")
 def check_routes(host: RunningHost) -> Iterator[FindingView]:
     """Report for each collector whether the host has a route to it."""
     bridges = host.desired.ovs.bridges.values()
-    for collector in sorted({text for bridge in bridges if bridge.sflow for text in bridge.sflow.targets}):
+    collectors = set[str]()
+    for bridge in bridges:
+        if bridge.sflow:
+            collectors.update(bridge.sflow.targets)
+    for collector in sorted(collectors):
         source = find_source_address(collector)
         if source:
             yield _finding(level="ok", found=f"the host has a route from {source} to collector {collector}")

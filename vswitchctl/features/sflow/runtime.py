@@ -39,11 +39,12 @@ class CollectorRoutes(HostSetting[str, tuple[str, ...]]):
         sources = {target: find_source_address(target) for target in set[str]().union(*collectors.values())}
         if sources:
             self._ovs.set_sflow_sources(sources)
-        return {
-            bridge: Problem("in-sync", str(describe_missing_routes(missing)))
-            for bridge, targets in collectors.items()
-            if (missing := [target for target in targets if not sources[target]])
-        }
+        problems = {}
+        for bridge, targets in collectors.items():
+            missing = [target for target in targets if not sources[target]]
+            if missing:
+                problems[bridge] = Problem("in-sync", str(describe_missing_routes(missing)))
+        return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         return bool(pass_changes.changes)

@@ -61,12 +61,14 @@ def _check_router(subject: Subject, name: str, router: Router) -> Iterator[Issue
     if router.nat not in network.gateway:
         message = "the NAT address of a router behind a host must be the gateway of its outside network"
         yield Issue(("routers", name, "nat"), message, SHORT_FORM)
-    routes = [routes_to_outside(topology, router, version) for version in (4, 6)]
+    ipv4_routes = routes_to_outside(topology, router, 4)
+    ipv6_routes = routes_to_outside(topology, router, 6)
+    routes = [*ipv4_routes, *ipv6_routes]
     if (
-        not routes[0]
-        or any(len({route.via for route in some}) > 1 for some in routes)
-        or len({route.mac for some in routes for route in some}) > 1
-        or not all(is_routed(network, route.via) for some in routes for route in some)
+        len({route.via for route in ipv4_routes}) != 1
+        or len({route.via for route in ipv6_routes}) > 1
+        or len({route.mac for route in routes}) > 1
+        or not all(is_routed(network, route.via) for route in routes)
     ):
         message = "the routes to the host must have one next hop in the transit subnet for each IP version"
         yield Issue(("routers", name, "routes"), message, SHORT_FORM)
@@ -124,21 +126,26 @@ def _check_host_ports(subject: Subject, found: Exit) -> Iterator[Issue]:
 def _check_sharing(subject: Subject, first: Exit, second: Exit) -> Iterator[Issue]:
     """Check that two routers behind one host use different ports and addresses."""
     path: Path = ("routers", second.router)
-    for one, other in product((*first.public, *first.private), (*second.public, *second.private)):
-        if one.version == other.version and one.overlaps(other):
+    for prefix, other in product((*first.public, *first.private), (*second.public, *second.private)):
+        if prefix.version == other.version and prefix.overlaps(other):
             is_transit = any(other == transit.subnet for transit in second.transits)
             yield Issue(
                 path,
-                f"the host cannot route {other} to this router, because it routes {one} to router "
+                f"the host cannot route {other} to this router, because it routes {prefix} to router "
                 f"'{first.router}'",
                 "choose another subnet with the key 'transit'" if is_transit else "use other addresses",
             )
     routers = subject.topology.routers
-    taken = [one for one in routers[first.router].forwards if (one.protocol, one.port) in first.ports]
+    taken = [
+        earlier
+        for earlier in routers[first.router].forwards
+        if (earlier.protocol, earlier.port) in first.ports
+    ]
     for number, forward in enumerate(routers[second.router].forwards):
         low, high = forward.ports
         if (forward.protocol, forward.port) in second.ports and any(
-            one.protocol == forward.protocol and one.ports[0] <= high and low <= one.ports[1] for one in taken
+            earlier.protocol == forward.protocol and earlier.ports[0] <= high and low <= earlier.ports[1]
+            for earlier in taken
         ):
             message = f"router '{first.router}' already forwards port {forward.port} of the host's address"
             yield Issue((*path, "forwards", number, "port"), message, "choose another port")

@@ -54,6 +54,8 @@ def _guarded_exits(
     exits: Sequence[Exit], topology: str, guard: HostGuard, zones: Mapping[str, int], numbers: PortNumbers
 ) -> dict[str, tuple[GuardedExit, ...]]:
     """Return the exits of each bridge."""
+    if not exits:
+        return {}
     by_uplink = {found.uplink: found for found in exits}
     ports = {
         (PROTOCOL_NUMBERS[protocol], *masked)
@@ -61,7 +63,7 @@ def _guarded_exits(
         for masked in port_masks([text])
     }
     by_bridge = defaultdict[str, tuple[GuardedExit, ...]](tuple)
-    for (bridge, end), ofport in numbers.items() if exits else ():
+    for (bridge, end), ofport in numbers.items():
         found = by_uplink.get(end)
         if found is not None:
             router = Section.ROUTERS.id(found.router)

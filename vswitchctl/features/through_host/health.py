@@ -24,8 +24,8 @@ from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
 
 PROBE_PORTS = (49152, 443)
-SYN = 0x02
 """The probe opens an HTTPS connection, which even a strict firewall usually lets out."""
+SYN = 0x02
 
 REMEMBERED_SECONDS: Final = 120.0
 """A dropped inbound connection is reported for this long, unless a later one passes."""
@@ -43,7 +43,9 @@ class ExitObserver:
             outcome = snapshot.last_pass.outcomes.get(stored.topology.name)
             # Until the forwarding is set up, the sync status says what is missing.
             is_ready = outcome is not None and outcome.verified and outcome.generation == stored.generation
-            for found in exits_on(stored, snapshot.host) if is_ready and table_exists() else ():
+            if not is_ready or not table_exists():
+                continue
+            for found in exits_on(stored, snapshot.host):
                 entity = Section.ROUTERS.id(found.router)
                 view = self._judge(found, stored.topology.routers[found.router].outside or "", snapshot.host)
                 update = {"topology": stored.topology.name, "entity": entity, "source": stored.source(entity)}
@@ -62,7 +64,9 @@ class ExitObserver:
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
-            commands = exit_commands(firewalls, found.device, [one.subnet.version for one in found.transits])
+            commands = exit_commands(
+                firewalls, found.device, [transit.subnet.version for transit in found.transits]
+            )
             return fault(
                 health=health,
                 reason=f"the firewall of host {host}{names} drops {traffic} router {found.router}",
@@ -83,7 +87,9 @@ class ExitObserver:
         return view(health=Health.OK)
 
     def _drops_inbound(self, device: str, counters: Mapping[str, int]) -> bool:
-        arrived, passed = (counters.get(name, 0) for name in inbound_counters(device))
+        arrived_counter, passed_counter = inbound_counters(device)
+        arrived = counters.get(arrived_counter, 0)
+        passed = counters.get(passed_counter, 0)
         arrived_before, passed_before = self._inbound.get(device, (0, 0))
         self._inbound[device] = arrived, passed
         if passed != passed_before or arrived < arrived_before:
@@ -112,7 +118,8 @@ def _probe(found: Exit, transits: list[Transit]) -> tuple[list[Transit], dict[st
 
     The table counts and drops the probes behind the firewall, so they never leave the host.
     """
-    before = after = read_counters()
+    before = read_counters()
+    after = before
     deadline = time.monotonic() + PROBE_TIMEOUT
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sender:
         sender.bind((found.switch_device, 0))

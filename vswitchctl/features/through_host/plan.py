@@ -25,14 +25,16 @@ def refuse_on_host(check: HostCheck) -> None:
     for found in find_exits(check.whole_topology):
         if found.uplink not in check.topology.nodes:
             continue
-        known = [one for one in stored if one.host == found.host]
+        known = [former for former in stored if former.host == found.host]
         # Reading the host also keeps the result of this check out of the planner's cache.
         next_hops = {route.next_hop for route in check.read_host_network().routes}
         entity = Section.ROUTERS.id(found.router)
         if not has_nft():
             raise Conflict(f"{entity}: 'through_host' needs the program nft", install_remedy(NFTABLES))
-        _refuse_used_ports(check, found, {port for one in known for port in one.ports})
-        prefixes = {*found.public, *found.private}.difference(*((*one.public, *one.private) for one in known))
+        _refuse_used_ports(check, found, {port for former in known for port in former.ports})
+        prefixes = {*found.public, *found.private}
+        for former in known:
+            prefixes.difference_update(former.public, former.private)
         for prefix in sorted(prefixes, key=str):
             _refuse_used_prefix(check, found, prefix)
             taken = sorted(str(hop) for hop in next_hops if hop is not None and hop in prefix)
@@ -85,7 +87,7 @@ def _can_share(address: IPv4Interface | IPv6Interface, prefix: AnyNetwork) -> bo
         return prefix.version == 6 and prefix.num_addresses > 1
     has_broadcast = subnet.version == 4 and subnet.num_addresses > 2
     reserved = (subnet[0], subnet[-1]) if has_broadcast else ()
-    return subnet.prefixlen < prefix.prefixlen and not any(one in prefix for one in (address.ip, *reserved))
+    return subnet.prefixlen < prefix.prefixlen and not any(ip in prefix for ip in (address.ip, *reserved))
 
 
 def _is_transit(found: Exit, prefix: AnyNetwork) -> bool:

@@ -50,11 +50,10 @@ class Rules:
 
     def text(self) -> str:
         """Return the contents of the table."""
-        counters = [
-            name
-            for found in self.exits
-            for name in (*inbound_counters(found.device), *(probe_counter(found.device, v) for v in INTERNET))
-        ]
+        counters: list[str] = []
+        for found in self.exits:
+            counters += inbound_counters(found.device)
+            counters += [probe_counter(found.device, version) for version in INTERNET]
         outer = self.ways[4].devices
         chains = {
             "input": ("filter hook input priority filter - 10", self._input()),
@@ -71,7 +70,11 @@ class Rules:
         lines = [f"counter {name} {{}}" for name in counters]
         lines.append("set bridges { typeof iif . iif; flags dynamic; }")
         for name, (hook, rules) in chains.items():
-            lines += (f"chain {name} {{", *([f"type {hook};"] if hook else ()), *rules, "}")
+            lines.append(f"chain {name} {{")
+            if hook:
+                lines.append(f"type {hook};")
+            lines += rules
+            lines.append("}")
         return "\n".join(lines)
 
     def _input(self) -> Iterator[str]:
@@ -154,7 +157,8 @@ def _by_family(field: str, prefixes: Sequence[AnyNetwork], rest: str) -> Iterato
 
 def _rule(selector: str, values: Iterable[str], rest: str) -> list[str]:
     """Return the rule that matches any of the values, or no rule if there are none."""
-    return [f"{selector} {_set(listed)} {rest}"] if (listed := list(values)) else []
+    listed = list(values)
+    return [f"{selector} {_set(listed)} {rest}"] if listed else []
 
 
 def _set(values: Iterable[str]) -> str:

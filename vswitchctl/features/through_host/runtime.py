@@ -50,12 +50,12 @@ def _host_exits(topology: Topology) -> dict[str, HostExit]:
         names = topology.routers[found.router].networks
         texts = [text for name in names for text in topology.networks[name].gateway]
         if any(prefix.version == 6 for prefix in found.public):
-            texts += (
-                text for nic in topology.endpoints().values() if nic.network in names for text in nic.ip
-            )
+            for nic in topology.endpoints().values():
+                if nic.network in names:
+                    texts += nic.ip
         addresses = {ip_interface(text).ip for text in texts if ":" in text}
         addresses.update(prefix.network_address for prefix in found.public if prefix.version == 4)
-        proxied = frozenset(one for one in addresses if any(one in prefix for prefix in found.public))
+        proxied = frozenset(ip for ip in addresses if any(ip in prefix for prefix in found.public))
         mtus = network_mtus(topology)
         result[found.router] = HostExit(found, proxied, min(mtus[name] for name in names))
     return result
@@ -88,12 +88,12 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         self._may_forward = True
 
     def desired(self, inputs: SettingInputs) -> dict[Owner, Wanted[HostExit]]:
-        return {
-            owner: Wanted(_host_exits(stored.topology)[found.router], owner)
-            for name, stored in sorted(inputs.intent.items())
-            for found in exits_on(stored, inputs.host)
-            for owner in (Owner(name, Section.ROUTERS.id(found.router)),)
-        }
+        wanted = {}
+        for name, stored in sorted(inputs.intent.items()):
+            for found in exits_on(stored, inputs.host):
+                owner = Owner(name, Section.ROUTERS.id(found.router))
+                wanted[owner] = Wanted(_host_exits(stored.topology)[found.router], owner)
+        return wanted
 
     def apply(
         self, difference: Mapping[Owner, HostExit | None], inputs: SettingInputs
@@ -115,15 +115,13 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             owner: _describe_kept_port(min(listeners)) for owner, listeners in kept.items() if listeners
         }
         problems |= _set_routes(items)
-        proxies = {
-            (device, address)
-            for item in items.values()
-            for address in item.proxied
-            for device in ways[address.version].devices
-        }
+        proxies = set[tuple[str, AnyAddress]]()
+        for item in items.values():
+            for address in item.proxied:
+                proxies.update((device, address) for device in ways[address.version].devices)
         routes.set_proxies({(socket.if_nametoindex(device), address) for device, address in proxies})
         sysctls.set_ipv4_forwarding({*ways[4].devices, *(found.device for found in self._exits)})
-        sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, one in proxies if one.version == 6})
+        sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, ip in proxies if ip.version == 6})
         self._seen = ways, _read_switches(ways, self._exits)
         return problems
 
@@ -155,8 +153,9 @@ class HostForwarding(HostSetting[Owner, HostExit]):
 
 def _find_kept_ports(items: Mapping[Owner, HostExit], way: WayOut) -> dict[Owner, list[Listener]]:
     """Return the forwarded ports on which a program of root listens, such as the SSH server."""
-    has_ports = any(item.exit.ports for item in items.values())
-    listeners = [one for one in find_listeners(way.addresses) if one.is_root] if has_ports else []
+    listeners = []
+    if any(item.exit.ports for item in items.values()):
+        listeners = [listener for listener in find_listeners(way.addresses) if listener.is_root]
     return {
         owner: [listener for listener in listeners if item.exit.forwards(listener.protocol, listener.port)]
         for owner, item in items.items()

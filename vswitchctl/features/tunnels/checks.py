@@ -44,7 +44,9 @@ def check_tunnel_endpoints(subject: Subject) -> Iterator[Issue]:
                 f"bridge '{end.bridge}' is on a remote switch, where vswitchctl cannot configure WireGuard",
                 f"connect the remote switch through a VLAN instead of overlay '{end.mesh}'",
             )
-        elif (other := hosts_by_address.setdefault(inner_address(host), host)) != host:
+            continue
+        other = hosts_by_address.setdefault(inner_address(host), host)
+        if other != host:
             yield Issue(
                 ("hosts", host),
                 f"the host names '{other}' and '{host}' result in the same address inside WireGuard",

@@ -85,18 +85,16 @@ def tunnel_ends_of(
     kernel_remotes = {tunnel.peer_address for tunnel in tunnels if tunnel.bridge not in in_userspace}
     if not userspace and not (kernel_remotes and host.underlay):
         return None
+    userspace_remotes = {tunnel.peer_address for tunnel in userspace}
+    kernel_routes = [_route_to(host, remote) for remote in sorted(kernel_remotes)]
     return TunnelEnds(
         Owner(topology.name, Section.HOSTS.id(name)),
         host.underlay or "",
         host.address or "",
         host.mtu,
-        routes=tuple(
-            _route_to(host, remote) for remote in sorted({tunnel.peer_address for tunnel in userspace})
-        ),
+        routes=tuple(_route_to(host, remote) for remote in sorted(userspace_remotes)),
         udp_ports=tuple(sorted({tunnel.spec.port for tunnel in userspace})),
-        kernel_routes=tuple(
-            route for remote in sorted(kernel_remotes) if (route := _route_to(host, remote)).via
-        ),
+        kernel_routes=tuple(route for route in kernel_routes if route.via),
     )
 
 
@@ -109,7 +107,8 @@ def _route_to(host: Host, remote: str) -> RouteSpec:
     routes = [(ip_interface(host.address or remote).network, "")]
     routes += [(ip_network(route.to), route.via) for route in host.routes]
     matches = [(subnet.prefixlen, via) for subnet, via in routes if target in subnet]
-    return RouteSpec(str(ip_network(target)), max(matches, default=(0, ""))[1])
+    _, next_hop = max(matches, default=(0, ""))
+    return RouteSpec(str(ip_network(target)), next_hop)
 
 
 @step(routing_layout, local_layout, HOST)

@@ -15,6 +15,7 @@ from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.inputs import APPS, DEVICES, OFPORTS, TUNNEL_ENDS
 from vswitchctl.model.document.device_names import underlay_bridge
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,
@@ -50,16 +51,13 @@ def _underlay_facts(
 ) -> _UnderlayFacts:
     names = {end.device for end in ends if end.device}
     numbers = {name: ofports.get(PortKey(underlay_bridge(name), name)) for name in names}
-    return _UnderlayFacts(
-        [end for end in ends if _find_address_device(end, devices) in ("", end.device)],
-        numbers,
-        {name: devices.get(name) for name in names},
-        {
-            end.owner: reason
-            for end in ends
-            if (reason := _pending_reason(end, numbers.get(end.device), devices))
-        },
-    )
+    usable_ends = [end for end in ends if _find_address_device(end, devices) in ("", end.device)]
+    pending = {}
+    for end in ends:
+        reason = _pending_reason(end, numbers.get(end.device), devices)
+        if reason:
+            pending[end.owner] = reason
+    return _UnderlayFacts(usable_ends, numbers, {name: devices.get(name) for name in names}, pending)
 
 
 @step(_underlay_facts, APPS)
@@ -121,7 +119,11 @@ def _add_underlay_device(
 
 def _merge_routes(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
     """Merge several lists of routes. If a destination is in several lists, the first list wins."""
-    return frozenset({route.to: route for group in reversed(list(routes)) for route in group}.values())
+    by_destination = {}
+    for group in reversed(list(routes)):
+        for route in group:
+            by_destination[route.to] = route
+    return frozenset(by_destination.values())
 
 
 def _has_preexisting_address(device: Device, address: str) -> bool:
@@ -129,41 +131,44 @@ def _has_preexisting_address(device: Device, address: str) -> bool:
     return _has_address(device._replace(addresses=device.addresses - device.given), address)
 
 
-def _find_address_device(one: TunnelEnds, devices: Mapping[str, Device]) -> str:
+def _find_address_device(ends: TunnelEnds, devices: Mapping[str, Device]) -> str:
     """Return the name of the device that has the tunnel address, or '' if no device has the address.
 
     The underlay device that the topology declares is preferred.
     """
-    names = [name for name, device in devices.items() if not device.tap and _has_address(device, one.address)]
-    return one.device if one.device in names else next(iter(names), "")
+    names = [
+        name for name, device in devices.items() if not device.tap and _has_address(device, ends.address)
+    ]
+    return ends.device if ends.device in names else next(iter(names), "")
 
 
 def _has_address(device: Device, address: str) -> bool:
-    return any(assigned.partition("/")[0] == address.partition("/")[0] for assigned in device.addresses)
+    wanted = strip_prefix_length(address)
+    return any(strip_prefix_length(assigned) == wanted for assigned in device.addresses)
 
 
-def _pending_reason(one: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
+def _pending_reason(ends: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
     """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
-    place = _find_address_device(one, devices)
-    device = devices.get(one.device)
-    is_elsewhere = place not in ("", one.device)
-    if is_elsewhere and needs_bridge(one):
+    place = _find_address_device(ends, devices)
+    device = devices.get(ends.device)
+    is_elsewhere = place not in ("", ends.device)
+    if is_elsewhere and needs_bridge(ends):
         problem = (
             f"the host's tunnel address is on device '{place}', not on the declared underlay device"
-            if one.device
+            if ends.device
             else f"the host's tunnel address is on device '{place}', but the userspace datapath can "
             "terminate tunnels only on its own bridges"
         )
         return f"{problem}; write 'underlay: {place}'"
-    if is_elsewhere or not one.device:
+    if is_elsewhere or not ends.device:
         return ""
     if device is None:
-        return f"underlay device '{one.device}' does not exist yet"
-    if number is None and needs_bridge(one):
-        return f"Open vSwitch has not assigned an OpenFlow port number to underlay port '{one.device}'"
-    if device.mtu < one.mtu:
+        return f"underlay device '{ends.device}' does not exist yet"
+    if number is None and needs_bridge(ends):
+        return f"Open vSwitch has not assigned an OpenFlow port number to underlay port '{ends.device}'"
+    if device.mtu < ends.mtu:
         return (
-            f"underlay device '{one.device}' has an MTU of {device.mtu}, but the topology file specifies "
-            f"{one.mtu}; write 'mtu: {device.mtu}'"
+            f"underlay device '{ends.device}' has an MTU of {device.mtu}, but the topology file specifies "
+            f"{ends.mtu}; write 'mtu: {device.mtu}'"
         )
     return ""

@@ -126,13 +126,9 @@ def diagnose_dead_tunnel(
                 "'vswitchctl doctor' on both hosts."
             ),
         )
+    symptom = "does not reply to BFD" if echo is None else f"replies neither to BFD nor to pings{through}"
     return Diagnosis(
-        f"the tunnel from {own} to {peer} is down: the address {address} does not reply to BFD"
-        if echo is None
-        else (
-            f"the tunnel from {own} to {peer} is down: the address {address} replies neither to BFD nor to "
-            f"pings{through}"
-        ),
+        f"the tunnel from {own} to {peer} is down: the address {address} {symptom}",
         f"Check that {peer} runs and has the address {address}. Then check the cables, switches and "
         "firewalls on the path.",
     )

@@ -44,7 +44,9 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             fault = _dead_tunnel(stored, facts, peer, address)
             if fault:
                 yield _error(stored, peer, "tunnels", fault)
-            elif fault := diagnose_mtu(f"host {facts.host}", f"host {peer}", mtu, echo):
+                continue
+            fault = diagnose_mtu(f"host {facts.host}", f"host {peer}", mtu, echo)
+            if fault:
                 yield _error(stored, peer, MTU_CHECK, fault)
             elif echo is not None and echo.whole:
                 full_sized += 1

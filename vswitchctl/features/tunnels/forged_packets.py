@@ -28,17 +28,22 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
 
     `ends` must list the tunnel endpoints of all topologies, because the topologies share one datapath.
     """
-    userspace_ends = (end for end in ends if end.udp_ports and end.device in devices)
-    ends_with_mac = [(end, mac) for end in userspace_ends if (mac := devices[end.device].mac)]
-    macs = {mac for _, mac in ends_with_mac}
-    packets = {
-        TunnelPacket(mac_number(mac), ip_interface(end.address).version, port)
-        for end, mac in ends_with_mac
-        for port in end.udp_ports
-    }
+    macs = set()
+    packets = set[TunnelPacket]()
+    for end in ends:
+        if not end.udp_ports or end.device not in devices:
+            continue
+        mac = devices[end.device].mac
+        if mac:
+            macs.add(mac)
+            version = ip_interface(end.address).version
+            packets.update(TunnelPacket(mac_number(mac), version, port) for port in end.udp_ports)
     # Match devices by MAC address, so that a VLAN device's parent device is included too.
-    inlets = frozenset(peer for device in devices.values() if device.mac in macs for peer in device.peers)
-    return HostTunnels(tuple(sorted(packets)), inlets)
+    inlets = set[str]()
+    for device in devices.values():
+        if device.mac in macs:
+            inlets.update(device.peers)
+    return HostTunnels(tuple(sorted(packets)), frozenset(inlets))
 
 
 def tunnel_guards(
@@ -61,4 +66,8 @@ def _networks_of(devices: Iterable[str], switch: Switch, ofports: Mapping[PortKe
     numbers = {ofports[key] for key in keys if key in ofports}
     if not numbers:
         return set()
-    return {part.tag for port in switch.ports if port.ofport in numbers for part in port.memberships}
+    tags = set[int]()
+    for port in switch.ports:
+        if port.ofport in numbers:
+            tags.update(membership.tag for membership in port.memberships)
+    return tags

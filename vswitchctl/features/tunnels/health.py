@@ -255,18 +255,22 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             remedy=remedy,
             cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
             explained_by=(
-                *(host_cause(group.peer), switch_cause(group.peer), switch_cause(group.place)),
-                *(*_uplink_causes(group, group.peer), *_uplink_causes(group, group.place)),
+                host_cause(group.peer),
+                switch_cause(group.peer),
+                switch_cause(group.place),
+                *_uplink_causes(group, group.peer),
+                *_uplink_causes(group, group.place),
                 underlay_cause(group.peer),
                 *([] if is_cut_off else [underlay_cause(group.place)]),
             ),
             blocks=_blocks(group.failed),
         )
-    if echo is not None and echo.largest < group.mtu and (fault := diagnose_mtu(own, peer, group.mtu, echo)):
-        inner_size = max(
-            1, echo.largest - tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
-        )
-        blocks = _blocks(group.ports, inner_size)
+    fault = None
+    if echo is not None and echo.largest < group.mtu:
+        fault = diagnose_mtu(own, peer, group.mtu, echo)
+    if echo is not None and fault:
+        overhead = tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
+        blocks = _blocks(group.ports, larger_than=max(1, echo.largest - overhead))
         return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:
         state = "is starting" if group.starting else "has no BFD state"

@@ -45,8 +45,9 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
     for (place, service), counts in needs.items():
         port = service.port
         if service.protocol in PORT_PROTOCOLS and isinstance(port, int) and port >= FIRST_HIGH_PORT:
-            for address in (address for address, count in counts.items() if count <= MAX_SINGLE_USE):
-                single_uses[place, service._replace(port=None), address].append(port)
+            for address, count in counts.items():
+                if count <= MAX_SINGLE_USE:
+                    single_uses[place, service._replace(port=None), address].append(port)
     covered = defaultdict(Counter[str], {need: counts.copy() for need, counts in needs.items()})
     widened = set[str]()
     uncovered = set[str]()

@@ -51,12 +51,10 @@ class PeerNames:
             address: self._reference(ends[0]) for address, ends in owners.items() if len(ends) == 1
         }
         self._sets = sorted(self._find_sets(), key=lambda named: -len(named.members))
-        self._network_of = {
-            address: name
-            for name in self._networks
-            for subnet in topology.networks[name].subnets
-            for address in self._addresses_in(subnet)
-        }
+        self._network_of: dict[str, str] = {}
+        for name in self._networks:
+            for subnet in topology.networks[name].subnets:
+                self._network_of |= dict.fromkeys(self._addresses_in(subnet), name)
 
     def name(self, address: str) -> str:
         """Return the interface that has the address, as a rule would name it, or ''."""
@@ -74,7 +72,8 @@ class PeerNames:
         peers: dict[str, Peer] = {}
         for peer, members in self._sets:
             if all(member & addresses for member in members):
-                peers = dict.fromkeys(set[str]().union(*members) & addresses, peer) | peers
+                covered = set[str]().union(*members) & addresses
+                peers = dict.fromkeys(covered, peer) | peers  # An earlier, larger set keeps its addresses.
         for address in addresses - peers.keys():
             name = self.name(address)
             peers[address] = Peer(interface=name) if name else Peer(cidr=address)
@@ -113,5 +112,6 @@ class PeerNames:
                 interfaces = topology.endpoints().items()
                 candidates[Peer(network=name)] = tuple(end for end, nic in interfaces if nic.network == name)
             for peer, ends in candidates.items():
-                if len(members := self._members(ends)) > 1:
+                members = self._members(ends)
+                if len(members) > 1:
                     yield _NamedSet(peer, members)

@@ -45,10 +45,17 @@ def _auditing_bridges(last_pass: Pass) -> set[str]:
     return {bridge for bridge, flows in last_pass.desired.flows.items() if flows.apps.get("audit")}
 
 
+def _audit_flow_keys(last_pass: Pass) -> dict[str, object]:
+    flows = last_pass.desired.flows
+    return {bridge: flows[bridge].apps["audit"].keys() for bridge in _auditing_bridges(last_pass)}
+
+
 def _read_recent_names(intent: Intent, record: Record) -> dict[str, str]:
     stored = intent.get(record.topology)
     interface = None if stored is None else stored.topology.interface(record.interface)
-    return {} if stored is None or interface is None else recent_names(stored.topology, interface.network)
+    if stored is None or interface is None:
+        return {}
+    return recent_names(stored.topology, interface.network)
 
 
 class Recorder(Worker, Watcher):
@@ -73,11 +80,7 @@ class Recorder(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the audited ports have changed."""
-        old, new = (
-            {bridge: state.desired.flows[bridge].apps["audit"].keys() for bridge in _auditing_bridges(state)}
-            for state in (before, after)
-        )
-        if old != new:
+        if _audit_flow_keys(before) != _audit_flow_keys(after):
             self.wake()
 
     def close(self) -> None:
@@ -135,21 +138,21 @@ class Recorder(Worker, Watcher):
             raise Unreachable(f"the daemon has not applied topology '{topology}' yet", "try again later")
         self._forget_former_holders(intent)
         self._forget_ended_audits(intent, {change.topology for change in waiting})
-        audited = {
-            record_cookie(name, end): (
-                holder_of(stored.topology, Section.INTERFACES.id(end)),
-                isinstance(stored.topology.interface(end), JoinedInterface),
-            )
-            for name, stored in intent.items()
-            for end in audited_interfaces(stored.topology)
-        }
+        audited = {}
+        for name, stored in intent.items():
+            for end in audited_interfaces(stored.topology):
+                holder = holder_of(stored.topology, Section.INTERFACES.id(end))
+                is_joined = isinstance(stored.topology.interface(end), JoinedInterface)
+                audited[record_cookie(name, end)] = holder, is_joined
         if intent.keys() <= last_pass.outcomes.keys():
             self._bridges &= bridges.keys()
         for bridge in self._bridges & bridges.keys():
             is_connected = self._loop.at(bridge).openflow.connected(bridge)
             is_selected = is_connected if topology is None else bridges[bridge].owner.topology == topology
-            is_empty = is_selected and not self._collect_bridge(bridge, audited, snapshot.holders)
-            if is_empty and bridge not in auditing:
+            if not is_selected:
+                continue
+            has_entries = self._collect_bridge(bridge, audited, snapshot.holders)
+            if not has_entries and bridge not in auditing:
                 self._bridges.discard(bridge)
         for mark in tuple(self._unsaved):
             record = self._records.get(mark)
@@ -180,7 +183,8 @@ class Recorder(Worker, Watcher):
             interface = None if stored is None else stored.topology.interface(record.interface)
             last_read = max((reading.time for reading in record.readings.values()), default=0.0)
             may_return = stored and record.is_joined and time.time() - last_read < ABSENT_VM_TIMEOUT
-            if not (may_return if interface is None else interface.audit):
+            is_needed = may_return if interface is None else interface.audit
+            if not is_needed:
                 del self._records[mark]
                 self._unsaved.add(mark)
 
@@ -210,7 +214,8 @@ class Recorder(Worker, Watcher):
     def _read_flows(self, bridge: str) -> defaultdict[int, list[CountedFlow]]:
         flows = defaultdict[int, list[CountedFlow]](list)
         for flow in self._loop.at(bridge).openflow.dump_tables(bridge, {AUDIT_RECORD.id}):
-            if is_learned(mark := cookie(flow.value)):
+            mark = cookie(flow.value)
+            if is_learned(mark):
                 flows[mark].append(flow)
         return flows
 

@@ -70,7 +70,8 @@ class Record(BaseModel):
             if name not in self.counts and len(self.counts) >= MAX_ENTRIES:
                 continue
             # The packet that makes the switch learn a flow does not match that flow yet.
-            count = reading.counts[name] = packets + 1
+            count = packets + 1
+            reading.counts[name] = count
             counted = previous.counts.get(name, 0)
             if count < counted or requested - age > previous.time:
                 counted = 0  # The switch has learned the flow again, for example after its restart.
@@ -95,12 +96,16 @@ class Record(BaseModel):
 
 
 def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntryView:
-    match = dict(term.partition("=")[::2] for term in describe(Flow(flow_key, b"")).match_text.split(","))
+    match = {}
+    for term in describe(Flow(flow_key, b"")).match_text.split(","):
+        name, _, value = term.partition("=")
+        match[name] = value
     key = int(match[f.METADATA.name], 0)
     ethertype = int(match[f.ETH_TYPE.name], 0)
-    port, denial, inbound, reply = (
-        (key & bits.mask) >> bits.offset for bits in (PORT, DENIAL, INBOUND, REPLY)
-    )
+    port = (key & PORT.mask) >> PORT.offset
+    denial = (key & DENIAL.mask) >> DENIAL.offset
+    inbound = key & INBOUND.mask
+    reply = key & REPLY.mask
     if denial == Denial.NON_IP:
         protocol = f"{ethertype:#06x}"
     else:

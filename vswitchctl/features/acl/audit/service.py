@@ -67,7 +67,8 @@ class AuditService:
         # This host comes last, so that it deletes nothing if it is not allowed to clear the other hosts.
         for host in sorted(records, key=lambda host: host == self._peers.host):
             try:
-                deleted += self._clear_host(host, f"{name}/{end}").entries if records[host].entries else 0
+                if records[host].entries:
+                    deleted += self._clear_host(host, f"{name}/{end}").entries
             except RetryableError as error:
                 failures[host] = error.message
         if failures:

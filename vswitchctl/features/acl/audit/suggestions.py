@@ -82,12 +82,12 @@ def _may_use_dns(topology: Topology, place: Place, service: Service) -> bool:
 
 def _acl_users(topology: Topology, acl: str) -> dict[str, str]:
     """Map each interface and port group that uses an ACL to its network."""
-    return {end: nic.network for end, nic in topology.endpoints().items() if acl in nic.acls} | {
-        f"port group {network_name}/{name}": network_name
-        for network_name, network in topology.networks.items()
-        for name, group in network.portgroups.items()
-        if acl in group.acls
-    }
+    users = {end: nic.network for end, nic in topology.endpoints().items() if acl in nic.acls}
+    for network_name, network in topology.networks.items():
+        for name, group in network.portgroups.items():
+            if acl in group.acls:
+                users[f"port group {network_name}/{name}"] = network_name
+    return users
 
 
 def _may_use_names(topology: Topology, acl: str) -> bool:
@@ -133,9 +133,8 @@ def _merge_needs(
 def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dict[str, Any]:
     rule: dict[str, Any] = {"direction": service.direction, "action": "allow"}
     if peer.named:
-        rule["from" if service.direction == "in" else "to"] = (
-            peer.cidr or peer.named
-        )  # It has one DNS name at most.
+        key = "from" if service.direction == "in" else "to"
+        rule[key] = peer.cidr or peer.named  # The peer has one DNS name at most.
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
         bounds = (str(port).partition("-") for port in ports)

@@ -34,7 +34,7 @@ def check_forwards(subject: Subject) -> Iterator[Issue]:
                 )
                 yield Issue(path, message, "remove the key 'check'")
             previous_count = count
-            count = count + len(set(forward.to))
+            count += len(set(forward.to))
             if previous_count <= MAX_CHECKED_TARGETS < count:
                 message = f"a topology can have health checks for at most {MAX_CHECKED_TARGETS} targets"
                 yield Issue(path, message, "list fewer targets, or remove 'check' from some port forwards")
@@ -67,7 +67,8 @@ def check_bridges(subject: Subject) -> Iterator[Issue]:
                 "connect the outside network to fewer bridges",
             )
         for name in bridges:
-            if isinstance(bridge := topology.nodes[name], Bridge) and bridge.switch is not None:
+            bridge = topology.nodes[name]
+            if isinstance(bridge, Bridge) and bridge.switch is not None:
                 yield Issue(
                     path,
                     f"bridge '{name}' performs NAT for this router, but cannot send health checks, because "

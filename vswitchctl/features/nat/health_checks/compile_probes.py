@@ -80,18 +80,14 @@ _probing_bridges = Step(find_probing_bridges, LAYOUT, link_index, compare=True)
 
 @step(_probing_bridges, local_layout, compare=True)
 def probers(probing_bridges: Mapping[str, Sequence[str]], local: Topology) -> tuple[_Prober, ...]:
-    return tuple(
-        _Prober(
-            router,
-            bridge,
-            number,
-            Owner(local.name, Section.ROUTERS.id(router)),
-            device_name(local.name, f"check::{router}", bridge),
-        )
-        for router, bridges in probing_bridges.items()
-        for number, bridge in enumerate(bridges)
-        if bridge in local.nodes
-    )
+    found = []
+    for router, bridges in probing_bridges.items():
+        for number, bridge in enumerate(bridges):
+            if bridge in local.nodes:
+                owner = Owner(local.name, Section.ROUTERS.id(router))
+                namespace = device_name(local.name, f"check::{router}", bridge)
+                found.append(_Prober(router, bridge, number, owner, namespace))
+    return tuple(found)
 
 
 def add_probe_devices(builder: WiringBuilder, probers: Sequence[_Prober]) -> None:
@@ -171,9 +167,9 @@ def _number_links(
     numbers: PortNumbers, bridge: str, all_paths: Sequence[_NetworkPaths]
 ) -> Iterator[ProbeLinks]:
     for _, network, peers, returns in all_paths:
-        ofports = (
+        ofports = [
             (number, numbers[bridge, hop]) for number, hop in returns.items() if (bridge, hop) in numbers
-        )
+        ]
         yield ProbeLinks(network, numbers_towards(numbers, bridge, peers), tuple(ofports))
 
 
@@ -187,7 +183,7 @@ def _locate_target(
 ) -> ProbedTarget:
     """Return a target together with the ports that lead from a bridge to the target."""
     paths = plan.paths[checked.network]
-    (end, address, _) = checked.target
+    end, address, _ = checked.target
     switch = paths.attached.get(end, "")
     peer = end if switch == bridge else paths.next_hop.get((bridge, switch), "")
     ofport = numbers.get((bridge, peer))
@@ -204,10 +200,13 @@ def active_probes(
     failed_probes: frozenset[ProbeKey],
 ) -> dict[ProbeKey, TargetProbe]:
     """Return the probes that this host sends. A standby gateway host sends no probes."""
-    return {
-        key: TargetProbe(prober.namespace, source_ports(prober.number), checked.entity, key in failed_probes)
-        for prober in probers
-        if any(nat.owner == prober.owner and nat.answers for nat in nats.get(prober.bridge, ()))
-        for checked in targets
-        if (key := checked.probe_key(prober.bridge)).router == prober.router
-    }
+    probes = {}
+    for prober in probers:
+        if not any(nat.owner == prober.owner and nat.answers for nat in nats.get(prober.bridge, ())):
+            continue
+        for checked in targets:
+            key = checked.probe_key(prober.bridge)
+            if key.router == prober.router:
+                ports = source_ports(prober.number)
+                probes[key] = TargetProbe(prober.namespace, ports, checked.entity, key in failed_probes)
+    return probes

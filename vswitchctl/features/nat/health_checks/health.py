@@ -38,13 +38,14 @@ class TargetObserver:
             return
         states = self._loop.snapshot().fact(TARGET_STATES)
         bridges = sorted({key.bridge for key in probes})
-        forwards = [
-            targets for stored in snapshot.topologies for targets in _group_by_forward(stored.topology)
-        ]
+        forwards = []
+        for stored in snapshot.topologies:
+            forwards += _group_by_forward(stored.topology)
         for targets in forwards:
             views: dict[str, HealthView] = {}
             for bridge in bridges:
-                keys = {checked: key for checked in targets if (key := checked.probe_key(bridge)) in probes}
+                all_keys = {checked: checked.probe_key(bridge) for checked in targets}
+                keys = {checked: key for checked, key in all_keys.items() if key in probes}
                 all_failed = all(probes[key].failed for key in keys.values())
                 for checked, key in keys.items():
                     state = states.get(key, TargetState())

@@ -49,7 +49,8 @@ class TargetMonitor(Worker, Watcher):
     def start(self) -> None:
         """Start the worker with the failures that the daemon has restored."""
         restored = self._context.loop.snapshot().fact(TARGET_STATES)
-        self._states, self._saved = dict(restored), frozenset(restored)
+        self._states = dict(restored)
+        self._saved = frozenset(restored)
         super().start()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:

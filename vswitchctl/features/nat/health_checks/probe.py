@@ -84,15 +84,18 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
         if not data:
             raise ConnectionResetError
         searched = len(reply)
-        reply = reply + data
+        reply += data
         while end := _END_OF_HEADER.search(reply, max(start, searched - 2)):
             line = _STATUS_LINE.match(reply, start)
-            if line is None or (status := int(line[1])) == HTTPStatus.SWITCHING_PROTOCOLS:
+            if line is None:
+                return None
+            status = int(line[1])
+            if status == HTTPStatus.SWITCHING_PROTOCOLS:
                 return None
             if status >= HTTPStatus.OK:
                 return status
             start = end.end()
-            interim_responses = interim_responses + 1
+            interim_responses += 1
             if interim_responses > MAX_INTERIM_RESPONSES:
                 return None
         if len(reply) == MAX_REPLY_BYTES or not b"HTTP/".startswith(reply[start : start + 5]):
@@ -107,6 +110,9 @@ async def _discard_body(connection: socket.socket) -> None:
     with suppress(TimeoutError, ConnectionError):
         async with asyncio.timeout(BODY_TIMEOUT):
             for _ in range(MAX_READS):
-                if not remaining_bytes or not (data := await loop.sock_recv(connection, remaining_bytes)):
+                if not remaining_bytes:
+                    break
+                data = await loop.sock_recv(connection, remaining_bytes)
+                if not data:
                     break
                 remaining_bytes -= len(data)

@@ -70,7 +70,9 @@ def find_unanswered_connections(
         reply = connection.reply
         ends = (original.destination, reply.source)
         port = original.destination_port
-        ranges = ports[*ends, reply.source_port] + (ports[*ends, 0] if reply.source_port == port else [])
+        ranges = ports[*ends, reply.source_port]
+        if reply.source_port == port:
+            ranges = ranges + ports[*ends, 0]  # A target with port 0 keeps the destination port.
         is_unanswered = _UNANSWERED_STATES.issuperset(connection.state.split("/"))
         if is_unanswered and any(first <= port <= last for first, last in ranges):
             yield connection

@@ -19,13 +19,14 @@ from vswitchctl.topology.graph.paths import wires
 
 def find_probing_hosts(intent: Intent) -> set[str]:
     """Return the hosts that may have results of health checks."""
-    return {
-        daemons(stored.topology).get(bridge) or stored.home
-        for stored in intent.values()
-        if find_checking_routers(stored.topology)
-        for bridges in find_probing_bridges(stored.topology, wires(stored.topology)).values()
-        for bridge in bridges
-    }
+    hosts = set[str]()
+    for stored in intent.values():
+        topology = stored.topology
+        if not find_checking_routers(topology):
+            continue
+        for bridges in find_probing_bridges(topology, wires(topology)).values():
+            hosts.update(daemons(topology).get(bridge) or stored.home for bridge in bridges)
+    return hosts
 
 
 def add_target_health(views: Iterable[NatView], reports: Iterable[HealthView]) -> Iterator[NatView]:

@@ -56,12 +56,14 @@ class WireGuardDevice(HostSetting[str, EncryptedMesh]):
         self._may_have_device = True
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[EncryptedMesh]]:
-        return {
-            name: Wanted(mesh, Owner(name, Section.HOSTS.id(inputs.host)))
-            for name, stored in sorted(inputs.intent.items())
-            if encrypted_overlays(stored.topology)
-            and (mesh := find_encrypted_mesh(infrastructure(stored.topology), inputs.host))
-        }
+        wanted = {}
+        for name, stored in sorted(inputs.intent.items()):
+            if not encrypted_overlays(stored.topology):
+                continue
+            mesh = find_encrypted_mesh(infrastructure(stored.topology), inputs.host)
+            if mesh:
+                wanted[name] = Wanted(mesh, Owner(name, Section.HOSTS.id(inputs.host)))
+        return wanted
 
     def apply(
         self, difference: Mapping[str, EncryptedMesh | None], inputs: SettingInputs
