@@ -11,15 +11,14 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
-from vswitchctl.api.object_examples import OBJECT_EXAMPLES
-from vswitchctl.api.traffic_examples import TRAFFIC_EXAMPLES
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
-from vswitchctl.model.views import connections, entities, trace, verify, vms
+from vswitchctl.model.topology import Group, Network, PortGroup, Qos, Router, RouterRoute, Topology
+from vswitchctl.model.views import audit, connections, entities, objects, recovery, trace, verify, vms
 from vswitchctl.model.views import topology as topology_views
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView, LearnedAddressView
+from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate
 from vswitchctl.model.views.common import Problem, Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, EventView, HostEventView
@@ -51,6 +50,8 @@ from vswitchctl.model.views.plan import (
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.model.views.tokens import CallerView, CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
+from vswitchctl.model.views.topology_file import EditedFileView, FileEdit, FileEdits, TopologyFileView
+from vswitchctl.model.views.traffic import HostTraffic, ObservedTraffic, ReachabilityView
 
 NAME: Final = "web"
 
@@ -128,9 +129,8 @@ REPLY_TUPLE: Final = connections.EndsView(
 
 EVENT: Final = EventView(
     number=7, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), kind=EventKind.DRIFT_FOUND, topology=NAME,
-    entity="nodes/br-web", message=(
-"nodes/br-web no longer matches the topology: 1 flow of bridge br-web is missing"
-),
+    entity="nodes/br-web",
+    message="nodes/br-web no longer matches the topology: 1 flow of bridge br-web is missing",
     fields={"bridge": "br-web"},
 )  # fmt: skip
 
@@ -140,6 +140,16 @@ TOKEN: Final[dict[str, Any]] = {
     "role": Role.VIEWER,
     "created": datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC),
 }
+
+MAC: Final = "02:f7:6b:a0:cd:0e"
+
+AUDIT_ENTRY: Final = audit.AuditEntryView(
+    direction="in", peer="10.1.0.12", protocol="tcp", port=80, kind="connection", count=12, allowed=True
+)
+
+FILE: Final = TopologyFileView(
+    topology="web", generation=6, file="web.yaml", text="name: web\n", original=True
+)
 
 _MODELS: Final[tuple[BaseModel, ...]] = (
     VIEW,
@@ -215,7 +225,58 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         networks=("red-web",), gateways=("10.1.0.1",),
         routes=(RouterRoute(to="default", via="10.1.0.254"),), status=Status.IN_SYNC,
     ),
-    *OBJECT_EXAMPLES,
+    audit.AuditRecordView(topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,)),
+    audit.AclAuditView(
+        topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,), acls=("web",), limit=1024,
+        missing_hosts={}, suggestions=(), warnings=(), text="",
+    ),
+    audit.ClearedAuditView(topology="web", interface="web1:eth0", entries=1),
+    objects.NodeView(
+        topology="web", name="web1", entity="nodes/web1", source="web.yaml:7", kind="namespace", tenant="red",
+        host="hv1", networks=("red-web",), addresses=("10.1.0.11/24",), status=Status.IN_SYNC,
+    ),
+    objects.InterfaceView(
+        topology="web", name="web1:eth0", entity="interfaces/web1:eth0", source="web.yaml:9", node="web1",
+        kind="namespace", tenant="red", network="red-web", host="hv1", linked_to="br-web",
+        mac=MAC, addresses=("10.1.0.11/24",), acls=("web",), qos="gold",
+        status=Status.IN_SYNC,
+    ),
+    CaptureRequest(filter="tcp port 80", seconds=10),
+    CaptureUpdate(
+        id="Zk3v9QpX1sLr7TbW0yHn5cJd2mAe8uGo", endpoint="web/web1:eth0", hosts=("hv1",),
+        pcap="1MOyoQIABAAAAAAAAAAAAAAABAABAAAA",
+    ),
+    objects.PortGroupView(
+        topology="web", name="red-web/servers", entity="networks/red-web/servers", source="web.yaml:5",
+        tenant="red", network="red-web", policy=PortGroup(acls=("web",)),
+    ),
+    objects.AclView(topology="web", name="web", entity="acls/web", source="web.yaml:19", rules=1),
+    objects.RouteView(
+        topology="web", router="red", entity="routers/red", number=2, tenant="red", source="web.yaml:22",
+        kind="static", to="default", via="10.1.0.254", network="red-web",
+    ),
+    objects.NatView(
+        topology="web", router="red", entity="routers/red", number=1, tenant="red", source="web.yaml:23",
+        kind="forward", outside="wan", address="198.51.100.10", protocol="tcp", port="8443",
+        target="web1:443", interface="web1:eth0", inside="10.1.0.11:443",
+    ),
+    objects.SubnetView(
+        topology="web", network="red-web", entity="networks/red-web", tenant="red", subnet="10.1.0.0/24",
+        dhcp=False, size=254, used=4, reserved=0, free=250, source="web.yaml:4",
+    ),
+    objects.AddressView(
+        topology="web", network="red-web", number=2, subnet="10.1.0.0/24", address="10.1.0.11",
+        kind="namespace", holder="web1:eth0", entity="interfaces/web1:eth0",
+        mac=MAC, host="hv1", source="web.yaml:9",
+    ),
+    FILE,
+    FileEdits(generation=6, edits=(FileEdit(op="set", path=("description",), value="the shop"),)),
+    EditedFileView(before=FILE, text="name: web\ndescription: the shop\n"),
+    recovery.LivenessView(name="hv3", seen=True, evidence="the host's daemon replies"),
+    recovery.ReleaseView(
+        domain="web1", uuid="7b1f6c0e-3a52-4c8e-9d41-5f0a2e6b8c17",
+        nics=(recovery.ReleasedNic(topology="web", network="red-web", mac=MAC, addresses=("10.1.0.11/24",)),),
+    ),
     PartView(
         host="hv1", topology=NAME, generation=0, status=Status.PENDING,
         reason="nodes/wan: could not open network device eth9 (No such device)",
@@ -248,9 +309,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     ),
     FlowView(
         bridge="br-web", table="acl_to", table_id=100, priority=1000, match="tcp,tp_dst=443",
-        actions="goto_table:105", words=(
-"TCP over IPv4, to port 443 → then commit_to"
-), cookie="0x7640c1f2a3b40001",
+        actions="goto_table:105", words="TCP over IPv4, to port 443 → then commit_to",
+        cookie="0x7640c1f2a3b40001",
         entity="web/acls/web", rule=1, source="web.yaml:19", packets=12, bytes=888, age=60.5,
     ),
     AclRuleView(
@@ -346,7 +406,31 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     StatusView(healthy=False, problems=tuple(group_faults([NO_CARRIER])), topologies=1, topologies_in_sync=1),
     EVENT,
     HostEventView(host="hv1", **dict(EVENT)),
-    *TRAFFIC_EXAMPLES,
+    HostTraffic(
+        host="hv1",
+        traffic=(
+            ObservedTraffic(
+                topology="web", tenant="red", source="client:eth0", source_address="10.1.0.21",
+                to="web1:eth0", to_address="10.1.0.11", protocol="tcp", port=443, verdict="allowed",
+                interface="web1:eth0", direction="in", acl="web", rule=1, line="web.yaml:19", count=3,
+            ),
+        ),
+    ),
+    ReachabilityView(
+        topology="web", generation=1,
+        traffic=(verify.TrafficView(name="tcp 22", version=4, protocol=6, port=22),),
+        groups=(
+            verify.EndpointsView(
+                members=("web1:eth0", "web2:eth0"), tenant="red", network="red-web", acls=("web",)
+            ),
+        ),
+        cells=(
+            verify.CellView(
+                source=0, to=0, pairs=2, reaches=(False,), why=("no-rule",),
+                reasons=("no inbound rule allows the packet",), sources=("web.yaml:10",),
+            ),
+        ),
+    ),
     TopView(
         name="web1:eth0", topology=NAME, tenant="red", entity="links/br-web--web1:eth0", seconds=1.0,
         rx_packets=120, rx_bytes=9000, rx_packets_per_second=120.0, rx_bytes_per_second=9000.0,

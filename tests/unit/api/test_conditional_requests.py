@@ -76,7 +76,8 @@ def test_a_write_that_must_not_meet_the_present_generation(api: Served, asked: s
 def test_head_has_the_headers_of_get(api: Served) -> None:
     put(api)
     for path in ("/topologies/pair", "/topologies", "/topologies/none"):
-        whole, head = api.http.get(path), api.http.head(path)
+        whole = api.http.get(path)
+        head = api.http.head(path)
         assert (head.status_code, head.content) == (whole.status_code, b"")
         for name in ("etag", "content-type", "content-length"):
             assert head.headers.get(name) == whole.headers.get(name), (path, name)
@@ -137,7 +138,8 @@ def keyed(key: str = "k-1") -> dict[str, str]:
 
 
 def test_a_write_sent_twice_is_done_once(api: Served) -> None:
-    first, second = put(api, **keyed()), put(api, **keyed())
+    first = put(api, **keyed())
+    second = put(api, **keyed())
     assert (first.status_code, second.status_code) == (200, 200)
     assert first.json()["id"] == second.json()["id"]
     assert "idempotent-replayed" not in first.headers and second.headers["idempotent-replayed"] == "true"

@@ -138,7 +138,8 @@ def test_a_follower_that_does_not_read_is_told_what_it_lost(api: Served) -> None
             journal.record(*[plugged()] * (MAX_EVENTS // 2))
             # What the daemon answers between shows that it goes on, and lets it send what it can.
             assert api.http.get("/topologies").json() == []
-        text, end = b"", f'"number":{journal.last},'.encode()
+        text = b""
+        end = f'"number":{journal.last},'.encode()
         while end not in text:
             text = text[-4096:] + slow.recv(1 << 20)
             if b'"lost":' in text and not journal.lost:

@@ -101,7 +101,8 @@ def rule(number: int, packets: int) -> AclRuleView:
 @pytest.fixture
 def two() -> Iterator[tuple[httpx.Client, Canned, MemoryService, MemoryService]]:
     """hv1, which is asked; hv2, which answers it; and hv3, which does not."""
-    here, there = MemoryService(), MemoryService()
+    here = MemoryService()
+    there = MemoryService()
     with served(there, Canned({}, "hv2")) as second:
         peers = Canned({"hv2": second, "hv3": GONE})
         with served(here, peers) as first:
@@ -113,7 +114,8 @@ Two = tuple[httpx.Client, Canned, MemoryService, MemoryService]
 
 def test_counters_of_a_rule_are_added_up_and_the_missing_host_is_named(two: Two) -> None:
     http, _, here, there = two
-    here.rule_views, there.rule_views = (rule(1, 3), rule(2, 0)), (rule(1, 4), rule(2, 5))
+    here.rule_views = (rule(1, 3), rule(2, 0))
+    there.rule_views = (rule(1, 4), rule(2, 5))
     answer = http.get("/acls")
     assert [(one["number"], one["packets"], one["bytes"]) for one in answer.json()] == [
         (1, 7, 700),
@@ -158,7 +160,8 @@ def test_a_plan_asks_other_hosts_with_what_was_written_alone() -> None:
     posted = written.model_dump(mode="json", exclude_unset=True)
     rows = to_part(written, {}, allocate_tags(written, {}), "hv1", None)
     rows.columns["generation"] = 1
-    here, peers = MemoryService(), Canned({"hv2": GONE})
+    here = MemoryService()
+    peers = Canned({"hv2": GONE})
     here.all["pair"] = Stored(TopologyDocument(topology=to_stored(rows).topology), 1)
     with served(here, peers) as http:
         assert http.post("/topologies:plan", json={"topology": posted}).status_code == 200
@@ -174,7 +177,9 @@ def test_the_busiest_flows_of_all_hosts_come_first(two: Two) -> None:
 
 
 def test_settled_tells_what_is_nowhere_from_what_is_elsewhere() -> None:
-    absent, silent, wrong = NotFound("no bridge"), Unreachable("silent"), UserError("no such field")
+    absent = NotFound("no bridge")
+    silent = Unreachable("silent")
+    wrong = UserError("no such field")
     assert settled({"a": absent, "b": [1], "c": silent}, "a") == ({"b": [1]}, {"c": "silent"})
     assert settled({"a": absent, "c": silent}, "a") == ({}, {"c": "silent"})
     assert settled({"a": [1], "b": Forbidden("no")}, "a") == ({"a": [1]}, {"b": "no"})
@@ -262,7 +267,8 @@ def test_what_is_no_address_for_others(text: str) -> None:
 @pytest.mark.parametrize("path", ["/acls", "/topologies/l/acls"])
 def test_other_hosts_add_their_acl_counters_without_the_whole_database(two: Two, path: str) -> None:
     http, _, here, there = two
-    here.rule_views, there.rule_views = (rule(1, 3),), (rule(1, 4),)
+    here.rule_views = (rule(1, 3),)
+    there.rule_views = (rule(1, 4),)
     here.stored = there.stored = lambda name: None
     del there.acl_counters, here.local_acl_counters
     assert [view["packets"] for view in http.get(path).json()] == [7]
@@ -278,7 +284,8 @@ def test_the_acl_list_of_one_host_covers_all_topologies(two: Two, host: str) -> 
 
 def test_a_total_has_no_host_name_even_if_only_one_host_has_the_rule(two: Two) -> None:
     http, _, here, there = two
-    here.rule_views, there.rule_views = (rule(1, 3), rule(2, 1)), (rule(2, 4),)
+    here.rule_views = (rule(1, 3), rule(2, 1))
+    there.rule_views = (rule(2, 4),)
     totals = [(view["host"], view["number"], view["packets"]) for view in http.get("/acls").json()]
     assert totals == [("", 1, 3), ("", 2, 5)]
 

@@ -45,7 +45,8 @@ def test_an_applied_topology_is_listed_and_read_back(api: Served) -> None:
 
 def test_a_topology_file_is_taken_as_it_is_under_a_short_name(api: Served) -> None:
     def put(name: str) -> httpx.Response:
-        query, headers = {"file": name, "wait": DEADLINE}, {"content-type": "application/yaml"}
+        query = {"file": name, "wait": DEADLINE}
+        headers = {"content-type": "application/yaml"}
         return api.http.put("/topologies/pair", content=json.dumps(topology()), params=query, headers=headers)
 
     assert put("p" * 255).status_code == 200
@@ -387,7 +388,8 @@ def test_an_acl_of_an_unknown_topology_is_not_found(api: Served) -> None:
 
 def test_an_acl_is_put_in_place_with_the_line_of_each_rule(api: Served) -> None:
     apply(api, document())
-    address, rules = "/topologies/pair/acls/web", [RULE, {**RULE, "action": "deny"}]
+    address = "/topologies/pair/acls/web"
+    rules = [RULE, {**RULE, "action": "deny"}]
     given = {"source": "web.yaml:30", "lines": "31,34"}
     assert api.http.put(address, params=given, json=rules).status_code == 202
     change = api.service.stored("pair").sources

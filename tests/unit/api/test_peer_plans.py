@@ -26,7 +26,8 @@ from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import apply_migrations
 
 Cluster = dict[str, PlanningHost]
-SITE, LARGER_SITE = site_text(10), site_text(11)
+SITE = site_text(10)
+LARGER_SITE = site_text(11)
 
 
 def cluster_with(text: str) -> Cluster:
@@ -43,7 +44,8 @@ def compare_plans(cluster: Cluster, request: PeerRequest, expected: tuple[str, .
     """Return the plan, which must not depend on the release. `expected` lists what hv1 must receive."""
     replies = []
     for version, bodies in (("0.5.0", ("document",)), ("0.6.0", expected)):
-        cluster["hv1"].version, cluster["hv1"].received = version, []
+        cluster["hv1"].version = version
+        cluster["hv1"].received = []
         replies.append(cluster["hv0"].receive(request).json())
         received = cluster["hv1"].received
         assert tuple("change" if CHANGE_HEADER in sent.headers else "document" for sent in received) == bodies
@@ -53,7 +55,8 @@ def compare_plans(cluster: Cluster, request: PeerRequest, expected: tuple[str, .
 
 @pytest.mark.parametrize("seed", range(4))
 def test_random_changes_give_the_same_plan(seed: int) -> None:
-    random, text = Random(seed), SITE
+    random = Random(seed)
+    text = SITE
     for _ in range(15):
         edited = edit_endpoints(text, random)
         text = text if load_text(edited).errors else edited
@@ -63,7 +66,8 @@ def test_random_changes_give_the_same_plan(seed: int) -> None:
 
 def test_an_unchanged_file_shows_the_drift_and_the_warnings_of_other_hosts() -> None:
     text = SITE.replace("10.0.1.5/16", "10.0.1.5/24")
-    cluster, vifs = cluster_with(text), {VifKey("vm1", "52:54:00:aa:00:01"): Vif(mtu=9000, isolated=True)}
+    cluster = cluster_with(text)
+    vifs = {VifKey("vm1", "52:54:00:aa:00:01"): Vif(mtu=9000, isolated=True)}
     cluster["hv1"].facts = replace(cluster["hv1"].facts, vms=VmFacts(vifs))
     plan = compare_plans(cluster, file_request(text, file="new.yaml"))
     changes = {(change["host"], change["name"], change["source"]) for change in plan["changes"]}

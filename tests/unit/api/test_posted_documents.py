@@ -106,7 +106,8 @@ def test_files_are_read_with_their_lines_and_findings() -> None:
 
 
 def test_a_file_with_errors_has_all_of_them() -> None:
-    parse, text = FileParser(), dump_yaml(TOPOLOGY).replace("direction: in", "direction: inside")
+    parse = FileParser()
+    text = dump_yaml(TOPOLOGY).replace("direction: in", "direction: inside")
     expected = load_text(text, "yaml", "t.yaml").errors
     with pytest.raises(InvalidTopology) as found:
         parse(text.encode(), "t.yaml", lambda _: None)

@@ -143,7 +143,8 @@ def test_a_forwarded_request_counts_against_the_token_that_caused_it() -> None:
 
 def test_requests_of_one_caller_take_turns_but_a_waiting_one_does_not_block() -> None:
     async def scenario() -> list[str]:
-        turns, order = Turns(), []
+        turns = Turns()
+        order = []
 
         async def request(name: str, key: str, *, waits: bool = False) -> None:
             async with turns.taken(key, waits=waits):

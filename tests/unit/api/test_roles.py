@@ -46,7 +46,8 @@ def callers() -> Iterator[Callers]:
         secrets: dict[str, str | None] = {"nobody": None}
         secrets |= {role.value: api.secret(role) for role in Role}
         secrets["tenant"] = api.secret(tenant="red")
-        secrets["expired"], secrets["revoked"] = api.secret(A, lifetime=60), api.secret(A)
+        secrets["expired"] = api.secret(A, lifetime=60)
+        secrets["revoked"] = api.secret(A)
         api.tokens.revoke(str(secrets["revoked"]).split("_")[1])
         expired = api.store.tokens()[str(secrets["expired"]).split("_")[1]]
         api.store.remove_token(expired.id)

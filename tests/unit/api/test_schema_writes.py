@@ -97,12 +97,17 @@ def fill(served: Served) -> None:
 
     service = served.service
     service.flow_views = {"br-web": (one(FlowView),) * 3}
-    service.rule_views, service.log_lines = (one(AclRuleView),), (one(AclLogLine),)
-    service.vm_views, service.network_views = (one(VmView),), (one(LibvirtNetworkView),)
-    service.mac_views, service.connection_views = (one(MacView),), (one(ConnectionView),) * 2
-    service.meter_views, service.queue_views = (one(MeterView),), (one(QueueView),)
+    service.rule_views = (one(AclRuleView),)
+    service.log_lines = (one(AclLogLine),)
+    service.vm_views = (one(VmView),)
+    service.network_views = (one(LibvirtNetworkView),)
+    service.mac_views = (one(MacView),)
+    service.connection_views = (one(ConnectionView),) * 2
+    service.meter_views = (one(MeterView),)
+    service.queue_views = (one(QueueView),)
     service.migration_views = (one(MigrationView),)
-    service.findings, service.top_views = (one(FindingView),), (one(TopView),)
+    service.findings = (one(FindingView),)
+    service.top_views = (one(TopView),)
     service.trace_views["client:eth0"] = one(TraceView)
     service.verify_views[NAME] = one(VerifyView)
     service.dropped = [(one(DroppedPacket),)] if "DroppedPacket" in EXAMPLES else ()

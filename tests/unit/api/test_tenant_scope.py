@@ -61,7 +61,8 @@ def test_own_entities() -> None:
 
 
 def test_tenants_share_no_entity() -> None:
-    mine, theirs = extract_tenant_part(SHARED_TOPOLOGY, "red"), extract_tenant_part(SHARED_TOPOLOGY, "blue")
+    mine = extract_tenant_part(SHARED_TOPOLOGY, "red")
+    theirs = extract_tenant_part(SHARED_TOPOLOGY, "blue")
     assert mine is not None
     assert theirs is not None
     assert not mine.entities & theirs.entities

@@ -364,7 +364,8 @@ def test_the_log_says_who_wrote_what_and_how_it_ended(
     api: ServedTls, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "vswitchctl.audit")
-    viewer, operator = api.secret(), api.secret(Role.OPERATOR)
+    viewer = api.secret()
+    operator = api.secret(Role.OPERATOR)
     with api.client(viewer) as http:
         http.get("/hosts")
         http.delete("/topologies/a b%0Aby=x")

@@ -14,7 +14,8 @@ from vswitchctl.drivers.processes.intent_server import IntentServer, schema_file
 from vswitchctl.errors import UserError
 from vswitchctl.settings import Settings
 
-LOCAL, OTHER = "tcp:192.0.2.1:6643", "tcp:192.0.2.2:6643"
+LOCAL = "tcp:192.0.2.1:6643"
+OTHER = "tcp:192.0.2.2:6643"
 RESTORE = "'Restore a site after a total loss' in docs/how-to/back-up-the-database.md"
 
 

@@ -31,7 +31,8 @@ def test_a_request_that_a_busy_daemon_reads_too_late_can_be_repeated() -> None:
 
 
 def test_a_stored_write_succeeds_if_the_own_replica_is_late(connect: Open) -> None:
-    stalled, resume = threading.Event(), threading.Event()
+    stalled = threading.Event()
+    resume = threading.Event()
 
     def stall() -> None:
         stalled.set()
@@ -55,10 +56,8 @@ def test_the_status_of_one_host_needs_no_full_replica(connect: Open, tmp_path: P
     own.register()
     loop: Any = SimpleNamespace(host="hv1", snapshot=Snapshot)
     with closing(FullReplica(own, connect)) as site:
-        service, peers = (
-            DeclaredService(site, loop, here=own),
-            Peers("hv1", site.hosts, Directory(tmp_path), own.hosts),
-        )
+        service = DeclaredService(site, loop, here=own)
+        peers = Peers("hv1", site.hosts, Directory(tmp_path), own.hosts)
         results = service.parts(), service.links(), service.host_labels(everywhere=False), peers.registered()
         assert not site.open
         complete = DeclaredService(site, loop)

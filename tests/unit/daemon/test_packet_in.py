@@ -7,7 +7,8 @@ from types import SimpleNamespace
 from vswitchctl.daemon.packet_in import create_dispatcher, without_acl_log
 from vswitchctl.pipeline.punt import Opcode
 
-LOG_PACKET, OTHER_PACKET = SimpleNamespace(opcode=Opcode.LOG), SimpleNamespace(opcode=255)
+LOG_PACKET = SimpleNamespace(opcode=Opcode.LOG)
+OTHER_PACKET = SimpleNamespace(opcode=255)
 
 
 def test_only_a_packet_with_a_known_opcode_reaches_a_handler() -> None:

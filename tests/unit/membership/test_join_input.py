@@ -31,7 +31,8 @@ def test_an_invalid_host_name_is_refused(name: str) -> None:
 
 def test_an_identity_is_one_certificate_for_the_invited_name() -> None:
     key = pem.create_key()
-    identity, ca = pem.create_identity(key, "hv2"), pem.create_ca(key)
+    identity = pem.create_identity(key, "hv2")
+    ca = pem.create_ca(key)
     pem.check_identity(identity, "hv2")
     for invalid in (pem.create_identity(key, "hv1"), ca, identity + ca, "text"):
         with pytest.raises(UserError):

@@ -46,13 +46,15 @@ def refused(result: Result) -> str:
 
 def handshake(server: Directory, client: Directory, name: str) -> dict[str, Any]:
     """What the server reads in the client's certificate, after both have taken the other's."""
-    there, here = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    there = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    here = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     there.verify_mode = ssl.CERT_REQUIRED
     for context, files in ((there, server), (here, client)):
         context.load_cert_chain(files.certificate, files.key)
         context.load_verify_locations(files.ca)
         context.verify_flags |= ssl.VERIFY_X509_STRICT
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    up = ssl.MemoryBIO()
+    down = ssl.MemoryBIO()
     sides = (
         here.wrap_bio(down, up, server_hostname=name),
         there.wrap_bio(up, down, server_side=True),
@@ -71,7 +73,8 @@ def test_two_hosts_of_one_authority_know_each_other(cli: CommandLine, tmp_path: 
     done(cli.run("pki", "init"))
     done(cli.run("pki", "issue", "--here", "--address", "192.0.2.1"))
     done(cli.run("pki", "issue", "hv2", "-o", "hv2"))
-    here, there = Directory(tmp_path / "state" / "pki"), Directory(tmp_path / "hv2")
+    here = Directory(tmp_path / "state" / "pki")
+    there = Directory(tmp_path / "hv2")
     assert sorted(path.name for path in there.path.iterdir()) == ["ca.crt", "host.crt", "host.key"]
     assert (("commonName", "hv1"),) in handshake(there, here, "hv2")["subject"]
     assert (("commonName", "hv2"),) in handshake(here, there, "192.0.2.1")["subject"]
@@ -128,7 +131,8 @@ def test_a_file_that_cannot_be_written_leaves_the_old_one(
 
 def test_rotating_makes_a_new_key_for_the_same_names(cli: CommandLine, pki: Directory) -> None:
     done(cli.run("pki", "issue", "--here", "--address", "hv1.example", "--days", "3"))
-    before, ca = (pki.key.read_bytes(), pki.certificate.read_bytes()), pki.ca.read_bytes()
+    before = (pki.key.read_bytes(), pki.certificate.read_bytes())
+    ca = pki.ca.read_bytes()
     (_, old) = json.loads(done(cli.run("pki", "show", "--json")))
     done(cli.run("pki", "rotate"))
     (_, new) = json.loads(done(cli.run("pki", "show", "--json")))

@@ -13,7 +13,8 @@ from vswitchctl.pki.text_keys import TextKeys, retain_cluster_key
 def test_members_share_a_key_that_changes_with_the_member_ca(tmp_path: Path) -> None:
     first, removed, ordinary = (TextKeys(tmp_path / name, tmp_path / name) for name in "abc")
     _, standalone_text = first.encrypt(b"standalone")
-    ca_key, members = pem.create_key().encode(), Directory(tmp_path / "a").members
+    ca_key = pem.create_key().encode()
+    members = Directory(tmp_path / "a").members
     for name in "ab":
         write_private(Directory(tmp_path / name).members.ca_key, ca_key)
     digest, old_text = first.encrypt(b"old")

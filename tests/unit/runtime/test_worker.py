@@ -23,7 +23,8 @@ from vswitchctl.runtime.worker import REPORTED_FAILURES, Worker, failing_tasks
 @pytest.mark.parametrize("error", [Unreachable("it is silent"), KeyError("a topology that has just gone")])
 def test_work_that_failed_is_done_again(error: Exception) -> None:
     """Else one odd line of conntrack would end the transfer of connections until the daemon is restarted."""
-    runs, errors = Queue[None](), [error]
+    runs = Queue[None]()
+    errors = [error]
 
     def work() -> None:
         runs.put(None)

@@ -153,7 +153,8 @@ def find_unescaped_output(source: str) -> Iterator[str]:
             if re.fullmatch(r"sys\.(__)?std(out|err)(__)?|stream", ast.unparse(node.value)):
                 yield ast.unparse(node)
         elif isinstance(node, ast.Call):
-            name, keywords = ast.unparse(node.func), {keyword.arg for keyword in node.keywords}
+            name = ast.unparse(node.func)
+            keywords = {keyword.arg for keyword in node.keywords}
             needed = {"Live": "console", "Progress": "console", "TextColumn": "markup"}.get(name)
             if UNESCAPED_OUTPUT.fullmatch(name) or (needed is not None and needed not in keywords):
                 yield name
