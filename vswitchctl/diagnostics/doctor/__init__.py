@@ -55,7 +55,10 @@ def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView
     If `has_health` is true, skip the checks that the daemon's health monitor already performs.
     """
     checks = [check for check in list_checks() if not (has_health and check.is_covered_by_health)]
-    return (*_check_daemon(facts), *(finding for check in checks for finding in check.run(facts)))
+    results = list(_check_daemon(facts))
+    for check in checks:
+        results += check.run(facts)
+    return tuple(results)
 
 
 def _check_daemon(facts: HostFacts) -> tuple[FindingView, ...]:

@@ -25,6 +25,7 @@ def with_address_facts(database: DatabaseFacts, settings: Settings) -> DatabaseF
 def _first_absent(addresses: list[str]) -> str:
     for address in addresses:
         with suppress(UserError):  # The daemon reports an invalid address when it starts.
-            if is_absent(ip := str(member_address(address).address)):
+            ip = str(member_address(address).address)
+            if is_absent(ip):
                 return ip
     return ""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.used_uplinks import MANUAL
 from vswitchctl.model.document.placement import local_part
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
@@ -20,7 +20,7 @@ _finding = partial(FindingView, area="paths", check="addresses", level="warning"
 class UnreachableAddresses(NamedTuple):
     """A warning that the host's IP addresses on a bridge or uplink are unreachable."""
 
-    entity: str
+    entity: EntityId
     found: str
     remedy: str
 
@@ -59,7 +59,9 @@ def find_unreachable_addresses(
                 f"The address is on Linux bridge '{name}', which does not deliver packets to the host",
                 devices,
             )
-    for link in local.links if kernel else ():
+    if not kernel:
+        return
+    for link in local.links:
         for end, neighbour in link.ways:
             uplink = local.nodes.get(end)
             if isinstance(uplink, Uplink) and neighbour in kernel:
@@ -78,7 +80,7 @@ def _report_device_addresses(
     host_device = devices.get(device)
     if host_device is not None and host_device.addresses:
         addresses = ", ".join(sorted(host_device.addresses))
-        problem = ". ".join((f"this host's address {addresses} is unreachable", reason))
+        problem = f"this host's address {addresses} is unreachable. {reason}"
         yield UnreachableAddresses(
             Section.NODES.id(name),
             problem,

@@ -7,6 +7,7 @@ daemonRunStateInit in libvirt's src/remote/remote_daemon.c.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
@@ -18,6 +19,13 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY, HookState
 from vswitchctl.model.topology import Bridge
 from vswitchctl.model.views.doctor import FindingView
+
+
+class _Exposure(NamedTuple):
+    """What a VM can reach while the host boots, and how to prevent that."""
+
+    reachable: str
+    remedy: str
 
 
 def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookState) -> Iterator[FindingView]:
@@ -46,36 +54,37 @@ def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookStat
                 level="warning",
                 found=(
                     f"VM '{vm.domain.name}' has autostart and starts unprotected when the host boots. Until "
-                    f"the daemon plugs NIC {vm.nic.mac}, the VM has no ACLs and can reach {exposure[0]}"
+                    f"the daemon plugs NIC {vm.nic.mac}, the VM has no ACLs and can reach "
+                    f"{exposure.reachable}"
                 ),
-                remedy=exposure[1],
+                remedy=exposure.remedy,
                 topology=name,
                 entity=vm.entity,
             )
 
 
-def _describe_exposure(vm: VmNic, hooks: HookState) -> tuple[str, str] | None:
+def _describe_exposure(vm: VmNic, hooks: HookState) -> _Exposure | None:
     """Describe what a VM can access while the host boots and the ACLs are not yet installed.
 
-    Return (description, suggested fix), or None if the VM is isolated during that time.
+    Return None if the VM is isolated during that time.
     """
     nic = vm.nic
     if vm.own_network is None:
-        return (
+        return _Exposure(
             "the host" if nic.type == "ethernet" else f"everything on {nic.type} '{nic.source}'",
             "set 'libvirt: true' for the network in the topology file, and use that network as the source of "
             "the NIC in libvirt. Alternatively, start the VM after vswitchctl, and turn autostart off: "
             f"virsh autostart --disable {vm.domain.name}",
         )
     if nic.refuses_isolation:
-        return (
+        return _Exposure(
             f"the other VMs that wait on network '{nic.source}'",
             f"delete <port isolated='no'/> from the NIC's XML: virsh edit {vm.domain.name}",
         )
     if hooks.missing:
         # The order matters, because libvirt starts no network while SELinux forbids an installed hook.
         preparation = f"first {SELINUX_REMEDY}, and then " if hooks.is_denied_by_selinux else ""
-        return (
+        return _Exposure(
             "the host, because the libvirt hook of vswitchctl is missing",
             f"{preparation}install {HOOK_SOURCE} as {' and '.join(hooks.missing)} with mode 755. "
             f"Afterwards, run: {restart_command()}",

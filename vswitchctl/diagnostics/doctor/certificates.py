@@ -46,45 +46,44 @@ def days_left(certificate: CertificateFact, now: float) -> int:
     return int((certificate.expires - now) // SECONDS_PER_DAY)
 
 
-def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str, str]]:
-    """Yield the severity, description and remedy of each problem with a certificate."""
+def _remedy(certificate: CertificateFact) -> str:
+    """Say how to replace a certificate."""
     command = (
         f"VSWITCHCTL_PKI_DIR={certificate.home} vswitchctl pki" if certificate.home else "vswitchctl pki"
     )
     if certificate.is_managed and not certificate.unknown:
-        remedy = (
+        return (
             "the daemon renews this certificate when it can reach a member. Run 'vswitchctl restart' on this "
             "host, and then 'vswitchctl cluster status' on a member"
         )
-    elif not certificate.host:
-        remedy = "get a new certificate from the CA that issued this certificate"
-    elif certificate.authority:
-        remedy = (
-            f"run: {command} issue --here"
-            if certificate.unknown
-            else f"to renew the certificate, run: {command} rotate"
-        )
-    else:
-        from vswitchctl.pki.authority import address_options  # Defer the slow cryptography import.
+    if not certificate.host:
+        return "get a new certificate from the CA that issued this certificate"
+    if certificate.authority:
+        if certificate.unknown:
+            return f"run: {command} issue --here"
+        return f"to renew the certificate, run: {command} rotate"
 
-        issue = f"issue {certificate.host}{address_options(certificate.host, certificate.names)}"
-        remedy = (
-            (
-                f"run '{command} {issue}' on the host that has the CA's key. The command creates an "
-                "archive. Copy the archive to this host, and unpack it into the directory "
-                f"{certificate.home}"
-            )
-            if certificate.home
-            else (
-                f"on the host that has the CA's key, run '{command} {issue}', then unpack the archive on "
-                "this host"
-            )
+    from vswitchctl.pki.authority import address_options  # Defer the slow cryptography import.
+
+    issue = f"issue {certificate.host}{address_options(certificate.host, certificate.names)}"
+    if certificate.home:
+        return (
+            f"run '{command} {issue}' on the host that has the CA's key. The command creates an "
+            "archive. Copy the archive to this host, and unpack it into the directory "
+            f"{certificate.home}"
         )
+    return f"on the host that has the CA's key, run '{command} {issue}', then unpack the archive on this host"
+
+
+def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str, str]]:
+    """Yield the severity, description and remedy of each problem with a certificate."""
+    remedy = _remedy(certificate)
     if certificate.unknown:
         yield "error", f"cannot be read: {certificate.unknown}", remedy
         return
     if certificate.starts > now:
-        start, clock = (datetime.fromtimestamp(seconds, UTC) for seconds in (certificate.starts, now))
+        start = datetime.fromtimestamp(certificate.starts, UTC)
+        clock = datetime.fromtimestamp(now, UTC)
         yield (
             "error",
             f"is not valid before {start:%Y-%m-%d %H:%M} UTC",

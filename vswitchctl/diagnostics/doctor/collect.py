@@ -150,10 +150,8 @@ class Doctor:
     def _check_refused_flows(self) -> tuple[FindingView, ...]:
         """Return errors for the flows that Open vSwitch refused to install."""
         findings: list[FindingView] = []
-        with (
-            suppress(VswitchctlError),
-            self._loop.paused(),
-        ):  # Ignore errors here, because an unreachable switch is reported separately.
+        # Ignore errors here, because an unreachable switch is reported separately.
+        with suppress(VswitchctlError), self._loop.paused():
             for name, stored in sorted(self._store.read().items()):
                 for refused in refused_flows(self._loop, stored):
                     entity, source = refused.entities[0]
@@ -269,7 +267,8 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         devices = observed.addressed
         mtus = _read_mtus(observed, intent)
     with _record_read_error(unknown, "ways to other hosts"):
-        ping_results |= ping_addresses(peer_ping_sizes(intent, settings.host)) if ping_hosts else {}
+        if ping_hosts:
+            ping_results |= ping_addresses(peer_ping_sizes(intent, settings.host))
     if not switch.unknown:
         with _record_read_error(unknown, "foreign objects"):
             foreign = _read_foreign_facts(reads, switch)
@@ -287,11 +286,11 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         from vswitchctl.pki.authority import certificate_facts  # Defer the slow cryptography import.
 
         certificates += certificate_facts(settings)
-    services = {
-        owner: problem
-        for owner_text, problem in service_problems().items()
-        if (owner := parse_owner(owner_text))
-    }
+    services = {}
+    for owner_text, problem in service_problems().items():
+        owner = parse_owner(owner_text)
+        if owner:
+            services[owner] = problem
     restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
     return HostFacts(
         daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
@@ -326,12 +325,12 @@ def _read_mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
 
 
 def _collect_nic_mtus(domains: Iterable[Domain]) -> dict[VifKey, int]:
-    return {
-        VifKey(name, nic.mac): nic.mtu or DEFAULT_MTU
-        for domain in domains
-        for name in (domain.name, domain.uuid)
-        for nic in domain.interfaces
-    }
+    mtus = {}
+    for domain in domains:
+        for name in (domain.name, domain.uuid):
+            for nic in domain.interfaces:
+                mtus[VifKey(name, nic.mac)] = nic.mtu or DEFAULT_MTU
+    return mtus
 
 
 def _read_foreign_facts(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:

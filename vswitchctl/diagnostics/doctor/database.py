@@ -31,11 +31,11 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             () if database.cluster is None else tuple(faults(database.cluster, database.listening))
         )
         # A member that has lost its address would blame the other members.
-        for fault in (
-            find_local_faults(database.cluster)
-            if database.cluster and database.lost_address
-            else cluster_faults
-        ):
+        if database.cluster and database.lost_address:
+            shown_faults = tuple(find_local_faults(database.cluster))
+        else:
+            shown_faults = cluster_faults
+        for fault in shown_faults:
             yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
         if not any(fault.level == "error" for fault in cluster_faults):
             yield _check_schema(database)

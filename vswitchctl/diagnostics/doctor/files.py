@@ -22,7 +22,8 @@ _finding = partial(FindingView, area="files")
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     existing_files = [file for file in facts.files if file.mode is not None]
-    problems = [finding for file in existing_files if (finding := _check_permissions(file)) is not None]
+    results = [_check_permissions(file) for file in existing_files]
+    problems = [finding for finding in results if finding is not None]
     yield from problems
     if not problems:
         yield _finding(
@@ -42,21 +43,17 @@ def _check_permissions(file: FileFact) -> FindingView | None:
     # Warn if users other than root can read a database file.
     # A readable socket is harmless, because connecting to it requires write permission (unix(7)).
     # A readable directory is harmless, because the files in it have their own permissions.
-    level = (
-        "error"
-        if mode & NON_OWNER_WRITE_BITS
-        else "warning"
-        if file.kind == "database" and mode & NON_OWNER_READ_BITS
-        else None
-    )
-    if level is None:
+    if mode & NON_OWNER_WRITE_BITS:
+        level = "error"
+        access = "write"
+    elif file.kind == "database" and mode & NON_OWNER_READ_BITS:
+        level = "warning"
+        access = "read"
+    else:
         return None
-    target = f"{file.kind} {file.path}"
     return _finding(
         check="permissions",
         level=level,
-        found=f"users other than root can write the {target} (mode {mode:04o})"
-        if mode & NON_OWNER_WRITE_BITS
-        else f"users other than root can read the {target} (mode {mode:04o})",
+        found=f"users other than root can {access} the {file.kind} {file.path} (mode {mode:04o})",
         remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {file.path}",
     )

@@ -20,6 +20,7 @@ from typing import Literal
 import vswitchctl
 from vswitchctl.cluster.ports import is_absent
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts
 from vswitchctl.settings import Settings
 
@@ -55,7 +56,7 @@ def kernel_facts() -> KernelFacts:
         synchronised=_is_clock_synchronised(),
         now=time.time(),
         built=Path(vswitchctl.__file__).stat().st_mtime,
-        sysctls={name: value for name in SYSCTLS if (value := _read_sysctl(name)) is not None},
+        sysctls=_read_sysctls(),
         connections=_read_conntrack_usage(),
         missing_helper_modules=missing_helper_modules(),
     )
@@ -95,6 +96,11 @@ def _is_clock_synchronised() -> bool | None:
     return None if state < 0 else bool(state != _TIME_ERROR)
 
 
+def _read_sysctls() -> dict[str, str]:
+    values = {name: _read_sysctl(name) for name in SYSCTLS}
+    return {name: value for name, value in values.items() if value is not None}
+
+
 def _read_sysctl(name: str) -> str | None:
     try:
         return Path("/proc/sys", *name.split(".")).read_text().strip()
@@ -104,7 +110,8 @@ def _read_sysctl(name: str) -> str | None:
 
 def _read_conntrack_usage() -> tuple[int, int] | None:
     """Return the number of conntrack entries in this network namespace, and the kernel's limit."""
-    used, maximum = (_read_sysctl(f"net.netfilter.nf_conntrack_{name}") for name in ("count", "max"))
+    used = _read_sysctl("net.netfilter.nf_conntrack_count")
+    maximum = _read_sysctl("net.netfilter.nf_conntrack_max")
     return None if used is None or maximum is None else (int(used), int(maximum))
 
 
@@ -150,7 +157,7 @@ def absent_addresses(settings: Settings) -> dict[str, str]:
 
 def _parse_address(text: str) -> str:
     """Extract the IP address from 'ADDRESS', 'ADDRESS:PORT' or '[ADDRESS]:PORT'."""
-    for address in (text, text.rpartition(":")[0]):
+    for address in (text, split_socket_address(text).host):
         with contextlib.suppress(ValueError):
             return str(ip_address(address.removeprefix("[").removesuffix("]")))
     return ""  # Ignore an invalid listen address, because the daemon reports it at startup.

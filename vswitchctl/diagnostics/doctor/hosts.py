@@ -9,6 +9,7 @@ from typing import Final
 
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.inventory import HostView
 
@@ -90,7 +91,9 @@ def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
 def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
     """Yield a message for each process or database problem that a remote host reports."""
     for host in hosts:
-        for problem in host.problems if host.name != here else ():
+        if host.name == here:
+            continue
+        for problem in host.problems:
             yield f"host {host.name}: {problem}; for a remedy, run 'vswitchctl doctor' on that host"
 
 
@@ -114,7 +117,7 @@ def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str,
 
 def _strip_port(address: str) -> str:
     """Extract the IP address from a string such as '192.0.2.1:6644' or '[2001:db8::1]:6644'."""
-    return address.rpartition(":")[0].strip("[]")
+    return split_socket_address(address).host.strip("[]")
 
 
 def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:

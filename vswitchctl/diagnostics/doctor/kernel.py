@@ -129,20 +129,16 @@ def _check_clock(kernel: KernelFacts) -> FindingView:
 
 def _check_sysctls(facts: HostFacts) -> Iterator[FindingView]:
     kernel = facts.kernel
-    warnings = []
     if kernel.sysctls.get(RP_FILTER) == RP_FILTER_STRICT and "tun" in _node_kinds(facts.intent):
-        warnings.append(
-            _finding(
-                check="sysctls",
-                level="warning",
-                found=(
-                    f"strict reverse path filtering is enabled ({RP_FILTER} = 1). The host drops a "
-                    "packet from a TUN device if the route back to the packet's source uses another "
-                    "device"
-                ),
-                remedy=f"use loose reverse path filtering: sysctl -w {RP_FILTER}=2",
-            )
+        yield _finding(
+            check="sysctls",
+            level="warning",
+            found=(
+                f"strict reverse path filtering is enabled ({RP_FILTER} = 1). The host drops a "
+                "packet from a TUN device if the route back to the packet's source uses another "
+                "device"
+            ),
+            remedy=f"use loose reverse path filtering: sysctl -w {RP_FILTER}=2",
         )
-    yield from warnings or [
-        _finding(check="sysctls", level="ok", found="no sysctl setting interferes with the networks")
-    ]
+    else:
+        yield _finding(check="sysctls", level="ok", found="no sysctl setting interferes with the networks")

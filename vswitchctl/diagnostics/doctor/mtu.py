@@ -9,7 +9,7 @@ from functools import cache, partial
 from itertools import starmap
 
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import Device, HostFacts
 from vswitchctl.model.state.intent import Stored
@@ -28,7 +28,7 @@ class RequiredMtu:
 
     device: Device
     mtu: int
-    entity: str
+    entity: EntityId
     networks: tuple[str, ...]
 
 
@@ -68,7 +68,8 @@ def required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
             mtu = topology.networks[node.network].mtu
             yield RequiredMtu(("", node.device or name), mtu, Section.NODES.id(name), (node.network,))
         elif isinstance(node, Uplink):
-            carried = tuple(dict.fromkeys((*([node.network] if node.network else []), *node.trunk)))
+            untagged = [node.network] if node.network else []
+            carried = tuple(dict.fromkeys([*untagged, *node.trunk]))
             mtu = max((topology.networks[network].mtu for network in carried), default=0)
             for device in node.interfaces:
                 yield RequiredMtu(("", device), mtu, Section.NODES.id(name), carried)

@@ -49,7 +49,9 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 def _check_updates(facts: HostFacts) -> Iterator[FindingView]:
     warning = partial(FindingView, area="daemon", check="updates", level="warning")
-    if facts.database.cluster is not None and (file := facts.database.cluster.replaced_file):
+    cluster = facts.database.cluster
+    if cluster is not None and cluster.replaced_file:
+        file = cluster.replaced_file
         yield warning(
             found=f"the update of {file} has not taken effect in the server of the intent database",
             remedy=(

@@ -72,13 +72,11 @@ def weigh_status(
     subject: Subject | None = None,
 ) -> StatusView:
     """Order the problems by their endpoints, and complete the totals. Keep only what concerns `subject`."""
-    problems = [
-        problem.model_copy(update={"endpoints": len(affected)})
-        for problem, affected in zip(
-            status.problems, endpoints.of_problems(status.problems, health), strict=True
-        )
-        if subject is None or subject.is_concerned(problem.hosts, problem.topology, problem.entity, affected)
-    ]
+    affected_endpoints = endpoints.of_problems(status.problems, health)
+    problems = []
+    for problem, affected in zip(status.problems, affected_endpoints, strict=True):
+        if subject is None or subject.is_concerned(problem.hosts, problem.topology, problem.entity, affected):
+            problems.append(problem.model_copy(update={"endpoints": len(affected)}))
     hidden = count_hidden_parts(health, intent) if subject is None else Counter()
     if subject is not None:
         health = [
@@ -120,14 +118,15 @@ def _links_of_faulty_vms(
 ) -> set[tuple[str, str, str]]:
     """Return the out-of-sync links of all faulty VM interfaces."""
     ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
-    return {
-        (part.host, part.topology, status.entity)
-        for part in parts
-        for status in part.entities
-        if Section.LINKS.has(status.entity)
-        for end in Section.LINKS.name_of(status.entity).split("--")
-        if (part.host, part.topology, end) in ends
-    }
+    links = set()
+    for part in parts:
+        for status in part.entities:
+            if not Section.LINKS.has(status.entity):
+                continue
+            link_ends = Section.LINKS.name_of(status.entity).split("--")
+            if any((part.host, part.topology, end) in ends for end in link_ends):
+                links.add((part.host, part.topology, status.entity))
+    return links
 
 
 def _sync_problems(
@@ -150,10 +149,13 @@ def _sync_problems(
     for (topology, status, reason), similar_parts in parts_by_reason.items():
         hosts = tuple(sorted({part.host for part in similar_parts}))
         subject = f"topology {topology}" if topology else "the configuration"
+        severity = "degraded" if topology else "unknown"
+        if status is Status.FAILED:
+            severity = "down"
         yield ProblemView(
             cause=f"sync:{topology}:{hosts[0]}",
             kind="sync",
-            severity="down" if status is Status.FAILED else "unknown" if not topology else "degraded",
+            severity=severity,
             reason=f"{subject} is not in sync ({status})" + (f": {reason}" if reason else ""),
             remedy=(
                 f"Show the affected objects: vswitchctl show topology {topology}"

@@ -113,14 +113,11 @@ def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
     owned = [bridge for bridge in switch.bridges if bridge.owner is not None]
     all_ok = True
     for bridge in owned:
-        problems = (
-            [] if bridge.fail_mode == "secure" else [f"fail_mode is '{bridge.fail_mode or 'standalone'}'"]
-        )
-        problems += (
-            [f"the bridge has other OpenFlow controllers: {', '.join(bridge.controllers)}"]
-            if bridge.controllers
-            else []
-        )
+        problems = []
+        if bridge.fail_mode != "secure":
+            problems.append(f"fail_mode is '{bridge.fail_mode or 'standalone'}'")
+        if bridge.controllers:
+            problems.append(f"the bridge has other OpenFlow controllers: {', '.join(bridge.controllers)}")
         if problems and bridge.owner is not None:
             all_ok = False
             yield _finding(
@@ -143,7 +140,9 @@ def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
 
 
 def _check_managers(switch: SwitchFacts) -> FindingView:
-    managers = [*switch.managers, *([f"OVN at {switch.ovn}"] if switch.ovn else [])]
+    managers = list(switch.managers)
+    if switch.ovn:
+        managers.append(f"OVN at {switch.ovn}")
     if not managers:
         return _finding(check="managers", level="ok", found="no other controller manages this Open vSwitch")
     return _finding(

@@ -119,9 +119,8 @@ def _read_conntrack_usage(appctl: Unixctl) -> tuple[int, int] | None:
     Return None if the switch has no userspace datapath.
     """
     try:
-        used, maximum = (
-            int(appctl(f"dpctl/ct-get-{name}", "netdev@ovs-netdev")) for name in ("nconns", "maxconns")
-        )
+        used = int(appctl("dpctl/ct-get-nconns", "netdev@ovs-netdev"))
+        maximum = int(appctl("dpctl/ct-get-maxconns", "netdev@ovs-netdev"))
     except (UserError, ValueError):
         return None
     return used, maximum

@@ -5,8 +5,14 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Hashable
 from concurrent.futures import Future
+from typing import NamedTuple
 
 from vswitchctl.drivers.openflow.observed import FlowDump
+
+
+class _RunningDump(NamedTuple):
+    moment: Hashable
+    flows: Future[FlowDump]
 
 
 class SharedFlowReader:
@@ -20,28 +26,28 @@ class SharedFlowReader:
         self._read = read
         self._moment = moment
         self._lock = threading.Lock()
-        self._running_dumps: dict[str, tuple[Hashable, Future[FlowDump]]] = {}
+        self._running_dumps: dict[str, _RunningDump] = {}
 
     def __call__(self, bridge: str) -> FlowDump:
         """Return the flows of a bridge. If the dump fails, raise its exception."""
         moment = self._moment()
         with self._lock:
             running_dump = self._running_dumps.get(bridge)
-            if running_dump is not None and running_dump[0] == moment:
-                new_dump = None
-            else:
-                new_dump = running_dump = moment, Future[FlowDump]()
-                self._running_dumps[bridge] = new_dump
-        if new_dump is not None:
-            self._run_dump(bridge, new_dump)
-        return running_dump[1].result()
+            is_new = False
+            if running_dump is None or running_dump.moment != moment:
+                running_dump = _RunningDump(moment, Future())
+                self._running_dumps[bridge] = running_dump
+                is_new = True
+        if is_new:
+            self._run_dump(bridge, running_dump)
+        return running_dump.flows.result()
 
-    def _run_dump(self, bridge: str, entry: tuple[Hashable, Future[FlowDump]]) -> None:
+    def _run_dump(self, bridge: str, entry: _RunningDump) -> None:
         try:
-            entry[1].set_result(self._read(bridge))
+            entry.flows.set_result(self._read(bridge))
         except BaseException as error:  # noqa: BLE001
             # Pass the exception to all threads that are waiting for this flow dump.
-            entry[1].set_exception(error)
+            entry.flows.set_exception(error)
         finally:
             with self._lock:
                 if self._running_dumps.get(bridge) is entry:

@@ -12,7 +12,7 @@ from vswitchctl.errors import NotFound
 from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.holders import BridgeNumber, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
@@ -59,12 +59,14 @@ class HostNames:
         If both hosts have a bridge with the same name, the second host's bridge is used.
         """
         ports = {key: spec for key, spec in self.ports.items() if key.bridge not in other.bridges}
+        ofports = {key: self.ofports[key] for key in ports if key in self.ofports}
+        towards = {key: self.towards[key] for key in ports if key in self.towards}
         return replace(
             self,
             bridges={**self.bridges, **other.bridges},
             ports={**ports, **other.ports},
-            ofports={**{key: self.ofports[key] for key in ports if key in self.ofports}, **other.ofports},
-            towards={**{key: self.towards[key] for key in ports if key in self.towards}, **other.towards},
+            ofports={**ofports, **other.ofports},
+            towards={**towards, **other.towards},
         )
 
     def without_bridge(self, bridge: str) -> HostNames:
@@ -109,13 +111,14 @@ class HostNames:
     @cached_property
     def behind(self) -> Mapping[tuple[str, int], str]:
         """Map each (bridge, OpenFlow port) to the connected peer, such as 'web1:eth0' or 'br-b'."""
-        return {
-            (key.bridge, self.ofports[key]): end
-            for key, spec in self.ports.items()
-            if key in self.ofports and spec.owner in self.links
-            for end in self.links[spec.owner].ends
-            if end != key.bridge
-        }
+        peers = {}
+        for key, spec in self.ports.items():
+            if key not in self.ofports or spec.owner not in self.links:
+                continue
+            for end in self.links[spec.owner].ends:
+                if end != key.bridge:
+                    peers[key.bridge, self.ofports[key]] = end
+        return peers
 
     @cached_property
     def services(self) -> Mapping[tuple[str, int], str]:
@@ -129,8 +132,11 @@ class HostNames:
     @cached_property
     def vlans(self) -> frozenset[str]:
         """Return the VLAN interfaces, which send tagged frames through their parent interface's port."""
-        kinds = ((link.kind, end) for link in self.links.values() for end in link.ends)
-        return frozenset(end for kind, end in kinds if kind == "vlan")
+        ends: set[str] = set()
+        for link in self.links.values():
+            if link.kind == "vlan":
+                ends.update(link.ends)
+        return frozenset(ends)
 
     @cached_property
     def port_owners(self) -> Mapping[tuple[str, int], Owner]:
@@ -221,10 +227,11 @@ class HostNames:
         if bridge in self.here[name]:
             holder = self._zones.holder(zone, self.installed)
         else:
-            holder = HostZones({name: stored}, placement(stored.topology).get(bridge) or stored.home).holder(
-                zone
-            )
-        return (holder.owner, 0) if holder and holder.interface and holder.owner.topology == name else None
+            host = placement(stored.topology).get(bridge) or stored.home
+            holder = HostZones({name: stored}, host).holder(zone)
+        if holder and holder.interface and holder.owner.topology == name:
+            return holder.owner, 0
+        return None
 
     def is_inherited(self, bridge: str, number: BridgeNumber, entity: EntityId) -> bool:
         """Check whether a bridge still has the state of a predecessor under a number of `entity`."""
@@ -309,16 +316,10 @@ class HostNames:
             if isinstance(node, EndpointNode) and node.tenant == tenant
         ]
         routers = [name for name, router in topology.routers.items() if router.tenant == tenant]
-        tenant_scope = Scope(
-            frozenset(
-                Owner(topology.name, entity)
-                for entity in (
-                    Section.TENANTS.id(tenant),
-                    *(Section.NODES.id(n) for n in nodes),
-                    *(Section.ROUTERS.id(n) for n in routers),
-                )
-            )
-        )
+        entities = [Section.TENANTS.id(tenant)]
+        entities += [Section.NODES.id(name) for name in nodes]
+        entities += [Section.ROUTERS.id(name) for name in routers]
+        tenant_scope = Scope(frozenset(Owner(topology.name, entity) for entity in entities))
         return _merge_scopes((tenant_scope, self._of_networks(stored, networks)))
 
     def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
@@ -336,9 +337,8 @@ class HostNames:
             for name, node in topology.nodes.items()
             if isinstance(node, LinuxBridge) and node.network in names
         }
-        entities = [Section.NETWORKS.id(name) for name in names] + [
-            Section.INTERFACES.id(end) for end in ends
-        ]
+        entities = [Section.NETWORKS.id(name) for name in names]
+        entities += [Section.INTERFACES.id(end) for end in ends]
         entities += [Section.NODES.id(name) for name in linux_bridges]
         entities += [Section.ACLS.id(acl) for interface in ends.values() for acl in interface.acls]
         entities += [
@@ -347,7 +347,8 @@ class HostNames:
             if not (linux_bridges | ends.keys()).isdisjoint(link.ends)
         ]
         owners = frozenset(Owner(topology.name, entity) for entity in entities)
-        return Scope(owners, frozenset((topology.name, stored.tags[n]) for n in names if n in stored.tags))
+        tags = frozenset((topology.name, stored.tags[name]) for name in names if name in stored.tags)
+        return Scope(owners, tags)
 
     def _stored(self, topology: str | None) -> Iterator[Stored]:
         yield from self.intent.values() if topology is None else (self.topology(topology),)
@@ -365,8 +366,8 @@ class HostNames:
 
 def _split_topology_prefix(text: str) -> tuple[str | None, str]:
     """Split a text such as 'two-tenants/red' into the topology (None if omitted) and the name."""
-    topology, slash, name = text.rpartition("/")
-    return (topology if slash else None), name
+    topology, name = split_qualified_name(text)
+    return (topology if "/" in text else None), name
 
 
 def _merge_scopes(scopes: Iterable[Scope]) -> Scope:

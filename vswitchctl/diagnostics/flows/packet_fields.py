@@ -6,8 +6,15 @@ The parsed headers are passed on to Open vSwitch, so the parser rejects every un
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import product
 
-from vswitchctl.diagnostics.flows.would_match import ALIASES, PROTOCOLS, KnownFields, known_fields
+from vswitchctl.diagnostics.flows.would_match import (
+    ALIASES,
+    PROTOCOLS,
+    KnownFields,
+    MaskedValue,
+    known_fields,
+)
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.pipeline.registers import REGISTERS
@@ -100,8 +107,12 @@ def _use_protocol_keyword(headers: Headers) -> Headers:
 
 def protocol_word(headers: Headers) -> str:
     """Return the packet's protocol keyword, such as 'tcp' or 'arp', or '' if the headers have none."""
-    ip_protocols = [word for word in headers if word in PROTOCOLS and PROTOCOLS[word][1] is not None]
-    return next(iter((*ip_protocols, *(word for word in headers if word in PROTOCOLS))), "")
+    keywords = [word for word in headers if word in PROTOCOLS]
+    for word in keywords:
+        _, ip_protocol = PROTOCOLS[word]
+        if ip_protocol is not None:
+            return word
+    return keywords[0] if keywords else ""
 
 
 def keyword_for_ip_version(protocol: str, version: int) -> str:
@@ -111,17 +122,23 @@ def keyword_for_ip_version(protocol: str, version: int) -> str:
 
 def headers_to_known_fields(headers: Headers) -> KnownFields:
     """Convert headers that Open vSwitch printed to values and masks. Skip unsupported fields."""
-    return known_fields(
-        f"{name}={value}" if value else name
-        for name, value in headers.items()
-        if (name in PROTOCOLS if not value else name in FIELDS or name in ALIASES or name == "dl_vlan")
-    )
+    words = []
+    for name, value in headers.items():
+        if not value:
+            if name in PROTOCOLS:
+                words.append(name)
+        elif name in FIELDS or name in ALIASES or name == "dl_vlan":
+            words.append(f"{name}={value}")
+    return known_fields(words)
 
 
 def compatible(first: KnownFields, second: KnownFields) -> bool:
     """Check whether two header matches overlap, so that one packet could satisfy both."""
-    return all(
-        any(not (a.value ^ b.value) & a.mask & b.mask for a in parts for b in second[field])
-        for field, parts in first.items()
-        if field in second
-    )
+    for field, parts in first.items():
+        if field in second and not any(_overlap(a, b) for a, b in product(parts, second[field])):
+            return False
+    return True
+
+
+def _overlap(a: MaskedValue, b: MaskedValue) -> bool:
+    return not (a.value ^ b.value) & a.mask & b.mask

@@ -63,9 +63,7 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
         conjunctive = _CONJ_ID in open_matches
         conj_id, _ = open_matches.pop(_CONJ_ID, (0, 0))
         matching_clauses = clauses[table_id(key), conj_id]
-        if conjunctive and len({clause_flow.number for clause_flow in matching_clauses}) < (
-            matching_clauses[0].of if matching_clauses else 1
-        ):
+        if conjunctive and not _has_every_clause(matching_clauses):
             continue  # A conjunctive flow matches only if the packet satisfies all of its clauses.
         candidates.append(key)
         if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
@@ -104,6 +102,10 @@ class _ShadowIndex:
         return False
 
 
+def _has_every_clause(clauses: list[_Clause]) -> bool:
+    return bool(clauses) and len({clause.number for clause in clauses}) >= clauses[0].of
+
+
 def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
     """Check whether the given field values satisfy every clause of a conjunctive match.
 
@@ -140,9 +142,9 @@ def _known_bit_mask(field: int, known: KnownFields) -> int:
     For example, if the field is either 0b10 or 0b11, every bit except the lowest is known.
     """
     parts = known[field]
-    return reduce(and_, (alternative.mask for alternative in parts)) & ~reduce(
-        or_, (alternative.value ^ parts[0].value for alternative in parts)
-    )
+    known_in_all = reduce(and_, (alternative.mask for alternative in parts))
+    differing = reduce(or_, (alternative.value ^ parts[0].value for alternative in parts))
+    return known_in_all & ~differing
 
 
 def _decode_conjunctions(value: FlowValue) -> Iterator[tuple[int, int, int]]:

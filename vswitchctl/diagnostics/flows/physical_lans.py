@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
@@ -30,7 +31,8 @@ class LanPaths:
             return
         paths = self._paths.get(network)
         if paths is None:
-            paths = self._paths[network] = forwarding(self._topology, network, self._links)
+            paths = forwarding(self._topology, network, self._links)
+            self._paths[network] = paths
         is_multicast = bool(int(mac[:2], 16) & 1)
         target_switch = None if is_multicast else self._switch(network, mac, paths)
         for peer_uplink, lan in lans.items():
@@ -64,23 +66,24 @@ class LanPaths:
             address = fields.get("nw_dst")
         else:
             return []
-        interfaces = (
-            interface for interface in topology.endpoints().values() if interface.network == network
-        )
-        declared = any(text.partition("/")[0] == address for interface in interfaces for text in interface.ip)
-        return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff")) if declared else []
+        for interface in topology.endpoints().values():
+            if interface.network == network and any(
+                strip_prefix_length(ip) == address for ip in interface.ip
+            ):
+                return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff"))
+        return []
 
     def _network(self, uplink: str, vid: int | None) -> str | None:
         node = self._topology.nodes.get(uplink)
         if not isinstance(node, Uplink):
             return None
-        return node.network if vid is None else next((n for n, tag in node.trunk.items() if tag == vid), None)
+        if vid is None:
+            return node.network
+        return next((network for network, tag in node.trunk.items() if tag == vid), None)
 
     def _switch(self, network: str, mac: str, paths: Forwarding) -> str | None:
         """Return the switch to which the endpoint with this MAC address is attached, or None."""
-        ends = (
-            (end, switch)
-            for end, switch in paths.attached.items()
-            if self._topology.interface(end) is not None
-        )
-        return next((switch for end, switch in ends if self._topology.endpoint_mac(end) == mac), None)
+        for end, switch in paths.attached.items():
+            if self._topology.interface(end) is not None and self._topology.endpoint_mac(end) == mac:
+                return switch
+        return None

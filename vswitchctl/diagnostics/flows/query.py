@@ -130,8 +130,10 @@ class Selection:
         """
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_cookie_prefixes(scope) for scope in scopes]
-        if self._cookie is not None and self._cookie[1] & _OWNER_MASK == _OWNER_MASK:
-            alternatives.append(frozenset({self._cookie[0].to_bytes(8, "big")[:6]}))
+        if self._cookie is not None:
+            expected, mask = self._cookie
+            if mask & _OWNER_MASK == _OWNER_MASK:
+                alternatives.append(frozenset({expected.to_bytes(8, "big")[:6]}))
         return frozenset.intersection(*alternatives) if alternatives else None
 
     def _entity(self, text: str) -> Scope:
@@ -141,12 +143,9 @@ class Selection:
         """
         names = self._names.intent
         topology, _, entity = text.partition("/")
-        owners = (
-            [Owner(topology, EntityId(entity))]
-            if topology in names
-            else [Owner(name, EntityId(text)) for name in names]
-        )
-        return Scope(frozenset(owners))
+        if topology in names:
+            return Scope(frozenset({Owner(topology, EntityId(entity))}))
+        return Scope(frozenset(Owner(name, EntityId(text)) for name in names))
 
 
 def _parse_table_ids(text: str) -> frozenset[int]:
@@ -210,6 +209,7 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         for rule_id in numbers
         if not rule_id >> cookies.RULE_BITS
     }
+    # An encoded flow begins with its cookie: 6 bytes for the owner, and 2 bytes for the rule.
     return lambda key, value: value[:8] in marks or (value[6:8] in rule_bytes and value[:6] not in acls)
 
 
@@ -310,11 +310,9 @@ def _build_sort_key(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[ob
         "age": lambda match: match.flow.seconds,
         "rate": lambda match: -(rates(match, earlier)[0] or 0.0),
     }
-    return (
-        _flow_position
-        if sort not in sort_keys
-        else lambda match: (sort_keys[sort](match), *_flow_position(match))
-    )
+    if sort not in sort_keys:
+        return _flow_position
+    return lambda match: (sort_keys[sort](match), *_flow_position(match))
 
 
 def _flow_position(match: FoundFlow) -> FlowPlace:
@@ -354,7 +352,8 @@ class FlowViewer:
         decoded = describe(Flow(match.flow.key, match.flow.value))
         names = self._bridges.get(match.bridge)
         if names is None:
-            names = self._bridges[match.bridge] = self.names.of_bridge(match.bridge)
+            names = self.names.of_bridge(match.bridge)
+            self._bridges[match.bridge] = names
         owner, number = cookies.resolve(decoded.cookie, self.owners) or (None, 0)
         if cookies.is_learned(decoded.cookie):
             owner = self._learned_from(match.bridge, decoded.actions_text)

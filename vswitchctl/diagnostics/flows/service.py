@@ -59,16 +59,14 @@ class FlowService:
         intent = self._store.read()
         ofports = self._loop.ofports()
         names = self._names()
-        current_inputs = (intent, ovs.bridges, ovs.ports, ofports)
-        cached_inputs = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
-        values = towards, snapshot.holders
-        if (
-            names is None
-            or not same(cached_inputs, current_inputs)
-            or (names.towards, names.installed) != values
-        ):
-            names = HostNames(*current_inputs, self._loop.host, *values)
-            self._names = weakref.ref(names)
+        holders = snapshot.holders
+        if names is not None:
+            cached_inputs = (names.intent, names.bridges, names.ports, names.ofports)
+            has_same_inputs = same(cached_inputs, (intent, ovs.bridges, ovs.ports, ofports))
+            if has_same_inputs and (names.towards, names.installed) == (towards, holders):
+                return names
+        names = HostNames(intent, ovs.bridges, ovs.ports, ofports, self._loop.host, towards, holders)
+        self._names = weakref.ref(names)
         return names
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
@@ -81,13 +79,9 @@ class FlowService:
         last = self._loop.snapshot().last_pass
         bridges = [bridge for bridge in selection.bridges if bridge in last.desired.flows]
         earlier: Mapping[tuple[str, FlowKey], CountedFlow] = {}
-        window = (
-            query.window
-            if query.window is not None
-            else DEFAULT_RATE_WINDOW
-            if query.sort == "rate"
-            else None
-        )
+        window = query.window
+        if window is None and query.sort == "rate":
+            window = DEFAULT_RATE_WINDOW
         if window is not None and query.source != "desired":
             earlier = {
                 (match.bridge, match.flow.key): match.flow

@@ -199,8 +199,9 @@ def _port_field(name: str, protocol: int | None) -> str:
 
 def _parse_value(field: Field, text: str) -> MaskedValue:
     try:
-        if field.name == "ip_frag" and (words := _parse_fragment(text)):
-            return words
+        fragment = _parse_fragment(text) if field.name == "ip_frag" else None
+        if fragment is not None:
+            return fragment
         if field is f.CT_STATE and not text[0].isdigit():
             return _parse_ct_state(text)
         if field.length == 6:
@@ -231,18 +232,21 @@ def _parse_fragment(text: str) -> MaskedValue | None:
 
 def _parse_ct_state(text: str) -> MaskedValue:
     """Parse a ct_state such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
-    value = mask = 0
+    value = 0
+    mask = 0
     for word in text.replace("|", "+").replace("+", " +").replace("-", " -").split():
         bit = CT_FLAGS[word.lstrip("+-")]
         mask |= bit
-        value |= 0 if word.startswith("-") else bit
+        if not word.startswith("-"):
+            value |= bit
     return MaskedValue(value, mask)
 
 
 def _parse_mac(text: str) -> MaskedValue:
     """Parse a MAC address with an optional mask. Raise ValueError if the text is invalid."""
     address, slash, mask = text.partition("/")
-    octets = [bytes.fromhex(part.replace(":", "")) for part in ((address, mask) if slash else (address,))]
+    parts = (address, mask) if slash else (address,)
+    octets = [bytes.fromhex(part.replace(":", "")) for part in parts]
     if any(len(part) != 6 for part in octets) or address.count(":") != 5:
         raise ValueError("the value is not a MAC address such as 02:00:00:00:00:01")
     mask_bits = int.from_bytes(octets[1], "big") if slash else (1 << 48) - 1
@@ -280,7 +284,7 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
         length = header & 0xFF
         offset += 4
         if header >> 16 == EXPERIMENTER:
-            offset = offset + 4
+            offset += 4
             length = max(0, length - 4)
         if header & HAS_MASK:
             half = offset + (length >> 1)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section, split_entity
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import EndpointNode, Vm
 from vswitchctl.model.views.health import HealthView
@@ -58,7 +58,8 @@ class Endpoints:
         if topology not in self._intent or not entity:
             return self.on_hosts(hosts, topology)
         declared = self._intent[topology].topology
-        if Section.ROUTERS.has(entity) and (router := declared.routers.get(split_entity(entity).parent)):
+        router = declared.routers.get(split_entity(entity).parent) if Section.ROUTERS.has(entity) else None
+        if router:
             return self._in_networks(topology, router.networks)
         is_endpoint = Section.NODES.has(entity) and isinstance(
             declared.nodes.get(split_entity(entity).name), EndpointNode
@@ -105,7 +106,9 @@ class Endpoints:
 
     def _targets(self, part: HealthView) -> Iterator[Endpoint]:
         addresses = {blockage.target.partition(":")[0] for blockage in part.blocks}
-        for endpoint in self.of_entity(part.topology, part.entity, self._by_host) if addresses else ():
+        if not addresses:
+            return
+        for endpoint in self.of_entity(part.topology, part.entity, self._by_host):
             interface = self._intent[part.topology].topology.interface(endpoint.name)
-            if interface is not None and addresses & {text.partition("/")[0] for text in interface.ip}:
+            if interface is not None and not addresses.isdisjoint(map(strip_prefix_length, interface.ip)):
                 yield endpoint

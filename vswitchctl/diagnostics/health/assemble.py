@@ -39,7 +39,8 @@ def create_health_checks(
             }
         return HealthSnapshot(loop.host, intent, loop.snapshot().last_pass)
 
-    features = [*(hooks.create(sources) for hooks in load_hooks(HealthHooks).values()), *further]
+    features = [hooks.create(sources) for hooks in load_hooks(HealthHooks).values()]
+    features += further
     judges = [judge for feature in features for judge in feature.uplink_judges]
     observers = [
         *processes.observers(sources, process_problems),

@@ -17,7 +17,10 @@ def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
     consequences: dict[str, list[HealthView]] = defaultdict(list)
     for cause, root in root_causes(faults_by_cause).items():
         faults = faults_by_cause[cause]
-        (own_faults if root == cause else consequences)[root] += faults
+        if root == cause:
+            own_faults[root] += faults
+        else:
+            consequences[root] += faults
     return [_build_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
 
 

@@ -56,20 +56,27 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):
-        candidates = [
-            [
-                underlying_cause
-                for underlying_cause in fault.explained_by
-                if underlying_cause in faults_by_cause
-                and _is_down(faults_by_cause[underlying_cause])
-                and not _is_unrelated_vlan(fault, faults_by_cause[underlying_cause], faults_by_cause)
-                and not _leads_to(underlying_cause, cause, explanations)
-            ]
-            for fault in faults
-        ]
+        candidates = [_possible_causes(fault, cause, faults_by_cause, explanations) for fault in faults]
         if all(candidates):
             explanations[cause] = candidates[0][0]
     return explanations
+
+
+def _possible_causes(
+    fault: HealthView,
+    own_cause: str,
+    faults_by_cause: Mapping[str, Sequence[HealthView]],
+    explanations: Mapping[str, str],
+) -> list[str]:
+    """Return the IDs of the faults that can explain `fault` without closing a cycle."""
+    causes = []
+    for cause in fault.explained_by:
+        underlying = faults_by_cause.get(cause, ())
+        if not _is_down(underlying) or _is_unrelated_vlan(fault, underlying, faults_by_cause):
+            continue
+        if not _leads_to(cause, own_cause, explanations):
+            causes.append(cause)
+    return causes
 
 
 def _is_unrelated_vlan(
@@ -77,15 +84,15 @@ def _is_unrelated_vlan(
 ) -> bool:
     """Check whether a VLAN fails only for reasons that `fault` would list itself if they concerned it."""
     kinds = NAMED_DIRECTLY.get(fault.kind, ())
-    return all(
-        view.kind == "vlan"
-        and any(
-            root.kind in kinds and root.health == "down"
-            for cause in view.explained_by
-            for root in faults_by_cause.get(cause, ())
-        )
-        for view in underlying
-    )
+    for view in underlying:
+        if view.kind != "vlan":
+            return False
+        roots: list[HealthView] = []
+        for cause in view.explained_by:
+            roots += faults_by_cause.get(cause, ())
+        if not _is_down(root for root in roots if root.kind in kinds):
+            return False
+    return True
 
 
 def _is_down(faults: Iterable[HealthView]) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Set
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoint, Endpoints
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.placement import daemons
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.vm_references import named_ends
@@ -20,12 +21,10 @@ class Subject:
     def __init__(self, name: str, intent: Intent, hosts: Collection[str], endpoints: Endpoints) -> None:
         """Look up a name, which may have the prefix 'TOPOLOGY/'. Raise NotFound if nothing has it."""
         self._host = name if name in hosts else None
-        self._objects = {
-            (topology, entity)
-            for topology, stored in intent.items()
-            for text in {name, name.removeprefix(f"{topology}/")}
-            for entity in _find_entities(stored.topology, text)
-        }
+        self._objects: set[tuple[str, str]] = set()
+        for topology, stored in intent.items():
+            for text in {name, name.removeprefix(f"{topology}/")}:
+                self._objects.update((topology, entity) for entity in _find_entities(stored.topology, text))
         if name in intent:
             self._objects.add((name, ""))
         if self._host is None and not self._objects:
@@ -42,14 +41,16 @@ class Subject:
             places = {place} if place else stored.hosts
             self._endpoints |= endpoints.of_entity(topology, entity, places)
             # An object without endpoints still depends on its hosts.
-            self._places |= places if place or not entity else set()
+            if place or not entity:
+                self._places |= places
         self.topologies = {topology for topology, _ in self._objects}
         self.topologies |= {key for key, stored in intent.items() if self._host and stored.concerns(name)}
 
     @property
     def names(self) -> tuple[str, ...]:
         objects = sorted("/".join(filter(None, pair)) for pair in self._objects)
-        return (*([Section.HOSTS.id(self._host)] if self._host else ()), *objects)
+        hosts = [Section.HOSTS.id(self._host)] if self._host else []
+        return (*hosts, *objects)
 
     def is_concerned(self, hosts: Iterable[str], topology: str, entity: str, affected: Set[Endpoint]) -> bool:
         """Check whether a report is about the subject, or about a part that the subject depends on."""
@@ -60,17 +61,17 @@ class Subject:
         )
 
 
-def _find_entities(topology: Topology, text: str) -> Iterator[str]:
+def _find_entities(topology: Topology, text: str) -> Iterator[EntityId]:
     yield from (entity for word, entity in _list_names(topology) if word == text)
     if "/" in text:
         yield from map(Section.INTERFACES.id, named_ends(topology, text))
 
 
-def _list_names(topology: Topology) -> Iterator[tuple[str, str]]:
+def _list_names(topology: Topology) -> Iterator[tuple[str, EntityId]]:
     """Yield each name or IP address in a topology, with the identifier of the object that has it."""
     yield from ((name, Section.NETWORKS.id(name)) for name in topology.networks)
     yield from ((name, Section.ROUTERS.id(name)) for name in topology.routers)
     yield from ((name, Section.NODES.id(name)) for name in topology.nodes)
     for end, interface in topology.endpoints().items():
-        for word in (end, *(address.partition("/")[0] for address in interface.ip)):
+        for word in (end, *map(strip_prefix_length, interface.ip)):
             yield word, Section.INTERFACES.id(end)

@@ -12,7 +12,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import is_switch, placement, remote_switches, tunnel_addresses
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.bond_ports import bond_ports
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
@@ -38,7 +38,7 @@ class UplinkPlace(NamedTuple):
     port: PortKey
 
     @property
-    def entity(self) -> str:
+    def entity(self) -> EntityId:
         return Section.NODES.id(self.name)
 
     @property
@@ -87,13 +87,16 @@ def layout_of(topology: Topology, home: str) -> Layout:
     switches = remote_switches(topology)
     places = {name: place for name, place in placement(topology).items() if name in infrastructure}
     uplinks = {}
-    for name, bridge in (ends for link in topology.links for ends in link.ways if ends[0] in nodes):
-        node = nodes[name]
-        place = places.get(bridge) or home
-        patch = bond_ports(topology.name, name, bridge).patch
-        port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
-        host = switches[place].manager if place in switches else place
-        uplinks[name] = UplinkPlace(topology.name, name, node, place, host, port)
+    for link in topology.links:
+        for name, bridge in link.ways:
+            if name not in nodes:
+                continue
+            node = nodes[name]
+            place = places.get(bridge) or home
+            patch = bond_ports(topology.name, name, bridge).patch
+            port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
+            host = switches[place].manager if place in switches else place
+            uplinks[name] = UplinkPlace(topology.name, name, node, place, host, port)
     return Layout(uplinks, places, tunnel_addresses(topology))
 
 

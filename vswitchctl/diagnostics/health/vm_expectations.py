@@ -9,6 +9,7 @@ from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names
 from vswitchctl.model.state.resources import Owner
@@ -93,11 +94,18 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
                 has_dhcp=topology.networks[interface.network].dhcp is not None,
                 has_joined=node_name not in stored.declared.nodes,
                 libvirt_network=names_in_libvirt.get(interface.network, ""),
-                nic_addresses=(
-                    *(address.partition("/")[0] for sibling in siblings for address in sibling.ip),
-                    *(pair.ip for sibling in siblings for pair in sibling.allowed if pair.ip),
-                ),
+                nic_addresses=_usable_addresses(siblings),
             )
+
+
+def _usable_addresses(interfaces: list[Interface]) -> tuple[str, ...]:
+    """Return the own addresses of some interfaces, followed by the prefixes that they list as allowed."""
+    own: list[str] = []
+    allowed: list[str] = []
+    for interface in interfaces:
+        own += map(strip_prefix_length, interface.ip)
+        allowed += [pair.ip for pair in interface.allowed if pair.ip]
+    return (*own, *allowed)
 
 
 def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:

@@ -7,11 +7,20 @@ from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address
 from math import inf
+from typing import NamedTuple
 
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
-_NicState = tuple[str, str, str, str, bool]
+
+class _NicState(NamedTuple):
+    """The settings of a running NIC. If one of them changes, the NIC counts as newly started."""
+
+    domain_uuid: str
+    mac: str
+    device: str
+    source: str
+    link_up: bool
 
 
 def is_running(domain: Domain) -> bool:
@@ -58,10 +67,13 @@ class VmHistory(Watcher):
         # If a VM is already running when the daemon starts, assume that it booted long ago.
         is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
         now = -inf if is_first_reply else time.monotonic()
-        runs = [_nic_state(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]
+        runs = []
+        for vm in domains.domains:
+            if is_running(vm):
+                runs += [_nic_state(vm, nic) for nic in vm.interfaces]
         self._started = {run: self._started.get(run, now) for run in runs}
         self._domains = domains
-        macs = {run[1] for run in runs} if self._former_addresses else set()
+        macs = {run.mac for run in runs} if self._former_addresses else set()
         self._former_addresses = {mac: old for mac, old in self._former_addresses.items() if mac in macs}
 
     def _record_reservations(self, before: Pass, after: Pass) -> None:
@@ -74,7 +86,7 @@ class VmHistory(Watcher):
 
 
 def _nic_state(domain: Domain, nic: DomainInterface) -> _NicState:
-    return domain.uuid, nic.mac, nic.device, nic.source, nic.link_up
+    return _NicState(domain.uuid, nic.mac, nic.device, nic.source, nic.link_up)
 
 
 def _parse_addresses(fields: list[str]) -> Iterator[str]:

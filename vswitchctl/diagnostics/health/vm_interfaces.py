@@ -31,6 +31,7 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
@@ -113,12 +114,13 @@ class InterfaceObserver:
         # If a VM seems faulty or cannot be probed, read its state from libvirt again.
         # A VM may have stopped during the health check.
         # Link states must be polled, because libvirt sends no event when a link goes down.
-        suspect_uuids = {
-            domain.uuid
-            for part, verdict in zip(parts, verdicts, strict=True)
-            if verdict.health in FAULTS or (isinstance(part, ExpectedInterface) and not part.interface.ip)
-            if (domain := domains.get(part.domain)) is not None and domain.active
-        }
+        suspect_uuids = set()
+        for part, verdict in zip(parts, verdicts, strict=True):
+            cannot_be_probed = isinstance(part, ExpectedInterface) and not part.interface.ip
+            if verdict.health in FAULTS or cannot_be_probed:
+                domain = domains.get(part.domain)
+                if domain is not None and domain.active:
+                    suspect_uuids.add(domain.uuid)
         if suspect_uuids:
             driver.refresh(self._next_reload_batch(suspect_uuids), READ_TIMEOUT)
             domains = self._index(driver.read())
@@ -141,15 +143,7 @@ class InterfaceObserver:
         self, parts: Sequence[_Expected], domains: _DomainIndex, snapshot: HealthSnapshot
     ) -> _Evidence:
         evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
-        plugged = [
-            (part, nic.device)
-            for part in parts
-            if isinstance(part, ExpectedInterface)
-            if (domain := domains.get(part.domain)) is not None and is_running(domain)
-            if (nic := _find_nic(domain, part.mac)) is not None
-            and nic.type in TAP_INTERFACE_TYPES
-            and nic.device
-        ]
+        plugged = _find_tap_devices(parts, domains)
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
         addressed = [(part, device) for part, device in plugged if part.interface.ip]
@@ -238,6 +232,23 @@ _SEVERITY_ORDER: Final = {
 }
 
 
+def _find_tap_devices(
+    parts: Sequence[_Expected], domains: _DomainIndex
+) -> list[tuple[ExpectedInterface, str]]:
+    """Return the interfaces of running VMs that have a TAP device, each with the name of the device."""
+    found = []
+    for part in parts:
+        if not isinstance(part, ExpectedInterface):
+            continue
+        domain = domains.get(part.domain)
+        if domain is None or not is_running(domain):
+            continue
+        nic = _find_nic(domain, part.mac)
+        if nic is not None and nic.type in TAP_INTERFACE_TYPES and nic.device:
+            found.append((part, nic.device))
+    return found
+
+
 def _find_nic(domain: Domain, mac: str) -> DomainInterface | None:
     return next((nic for nic in domain.interfaces if nic.mac == mac), None)
 
@@ -279,7 +290,7 @@ def _build_health_view(
 ) -> HealthView:
     host = evidence.snapshot.host
     domain = domains.get(part.domain)
-    vm = domain.name if domain is not None else part.name.partition(":")[0]
+    vm = domain.name if domain is not None else split_end(part.name).node
     ports: Sequence[PortKey] = ()
     explained_by = verdict.explained_by
     if isinstance(part, ExpectedInterface):

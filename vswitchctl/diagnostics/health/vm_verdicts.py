@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface, RefusedNic
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
 
@@ -48,7 +49,12 @@ def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
         return Verdict(
             Health.UNCHECKED, "the VM cannot be checked, because libvirt returns no details of the VM"
         )
-    state = "migrating" if domain.migration else "starting" if domain.starting else domain.state
+    if domain.migration:
+        state = "migrating"
+    elif domain.starting:
+        state = "starting"
+    else:
+        state = domain.state
     return Verdict(Health.INACTIVE, f"the VM is not running ({state})")
 
 
@@ -130,7 +136,7 @@ def judge_addresses(
     assigns only one IPv4 address.
     """
     interface = expected.interface
-    addresses = [address.partition("/")[0] for address in interface.ip]
+    addresses = [strip_prefix_length(address) for address in interface.ip]
     confirmed = [address for address in addresses if address in senders]
     allowed_macs = {expected.mac, *(pair.mac for pair in interface.allowed)}
     if confirmed and interface.port_security and allowed_macs.isdisjoint(map(senders.get, confirmed)):

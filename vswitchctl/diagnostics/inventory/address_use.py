@@ -50,11 +50,12 @@ def address_views(
     for number, holding in enumerate(holdings, 1):
         index = index_subnets(topology.networks[holding.network].subnets)
         position = next(iter(index.positions(*Span.of(holding.address))), None)
+        located = holding._replace(source=holding.source or stored.source(holding.entity))
         yield AddressView(
             topology=topology.name,
             number=number,
             subnet="" if position is None else str(index.subnets[position]),
-            **holding._replace(source=holding.source or stored.source(holding.entity))._asdict(),
+            **located._asdict(),
         )
 
 
@@ -104,7 +105,10 @@ def _count_addresses(spans: Iterable[Span]) -> int:
 def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
     """Yield the individual IP addresses in a port's list of allowed addresses. Skip subnets."""
     for pair in allowed:
-        if pair.ip and (span := Span.of(pair.ip)).first == span.last:
+        if not pair.ip:
+            continue
+        span = Span.of(pair.ip)
+        if span.first == span.last:
             yield strip_prefix_length(pair.ip)
 
 

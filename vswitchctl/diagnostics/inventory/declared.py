@@ -98,7 +98,7 @@ class DeclaredService:
     def _with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
         """Read topologies together with the times by which their generations must be confirmed."""
         intent, waiting = read_with_unconfirmed(read, self._declared.unconfirmed)
-        return intent, {change[:2]: change.until for change in waiting}
+        return intent, {(change.topology, change.generation): change.until for change in waiting}
 
     def _build_details(
         self, read: Callable[[], list[Stored]], everywhere: bool
@@ -155,11 +155,10 @@ class DeclaredService:
         changes = [(name, entry) for name, history in self._declared.histories().items() for entry in history]
         changes.sort(key=lambda change: change[1].time or datetime.min.replace(tzinfo=UTC))
         unconfirmed = self._declared.unconfirmed()
-        return tuple(
-            view
-            for name, generation in changes[-latest:]
-            for view in generation_views(name, (generation,), current.get(name, 0), unconfirmed)
-        )
+        views: list[GenerationView] = []
+        for name, generation in changes[-latest:]:
+            views += generation_views(name, (generation,), current.get(name, 0), unconfirmed)
+        return tuple(views)
 
     def past(self, topology: str, generation: int) -> TopologyDocument:
         """Return the topology document of an earlier generation.
@@ -181,13 +180,13 @@ class DeclaredService:
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         """Return all tenants. If `everywhere` is set, their status covers all hosts."""
         intent = self._each()
-        states = self._statuses(intent, self._request_remote_states(intent) if everywhere else None)
+        remote_states = self._request_remote_states(intent) if everywhere else None
+        states = self._statuses(intent, remote_states)
         owned = owned_by_tenants(*[stored.topology for stored in intent])
-        return tuple(
-            view
-            for name, tenant_objects in owned.items()
-            for view in tenant_views(name, tenant_objects, states)
-        )
+        views: list[TenantView] = []
+        for name, tenant_objects in owned.items():
+            views += tenant_views(name, tenant_objects, states)
+        return tuple(views)
 
     def list_views(self, build_views: Callable[[Stored], Iterable[AnyView]]) -> tuple[AnyView, ...]:
         """List one kind of object from all topologies. `build_views` lists them for one topology."""
@@ -201,7 +200,8 @@ class DeclaredService:
         The status covers all hosts if `everywhere` is true, and otherwise only this host.
         """
         intent = self._each()
-        worst = self._statuses(intent, self._request_remote_states(intent) if everywhere else None).worst
+        remote_states = self._request_remote_states(intent) if everywhere else None
+        worst = self._statuses(intent, remote_states).worst
         return tuple(view for stored in intent for view in build_views(stored, worst))
 
     def networks(self, *, everywhere: bool = False) -> tuple[NetworkView, ...]:

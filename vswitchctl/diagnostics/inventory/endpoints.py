@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
 from vswitchctl.model.document.placement import placement
@@ -15,6 +16,11 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Node, PortGroup, Uplink, Vm, link_name
 from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView
 from vswitchctl.topology.joined_nics import effective
+
+
+class _LinkAtEnd(NamedTuple):
+    name: str
+    peer: str
 
 
 def node_hosts(stored: Stored) -> dict[str, str]:
@@ -70,7 +76,7 @@ def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
             tenant=topology.networks[interface.network].tenant,
             network=interface.network,
             host=hosts.get(node, ""),
-            linked_to=links[end][1] if end in links else "",
+            linked_to=links[end].peer if end in links else "",
             mac=topology.endpoint_mac(end),
             addresses=interface.ip,
             portgroup=(members[end].portgroup or DEFAULT_GROUP) if end in members else "",
@@ -105,15 +111,20 @@ def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
             )
 
 
-def _links_by_end(stored: Stored) -> dict[str, tuple[str, str]]:
+def _links_by_end(stored: Stored) -> dict[str, _LinkAtEnd]:
     """Map each link endpoint to the name of its link and to the opposite endpoint."""
-    return {end: (link_name(link), peer) for link in stored.topology.links for end, peer in link.ways}
+    links = {}
+    for link in stored.topology.links:
+        name = link_name(link)
+        for end, peer in link.ways:
+            links[end] = _LinkAtEnd(name, peer)
+    return links
 
 
-def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[EntityId]:
+def _interface_entities(end: str, links: Mapping[str, _LinkAtEnd]) -> list[EntityId]:
     entities = [Section.INTERFACES.id(end)]
     if end in links:
-        entities.append(Section.LINKS.id(links[end][0]))
+        entities.append(Section.LINKS.id(links[end].name))
     return entities
 
 
@@ -130,13 +141,14 @@ def _domain_names(stored: Stored) -> dict[str, str]:
 def _members_by_end(stored: Stored) -> dict[str, JoinedNic]:
     """Return the database record of each VM NIC that joined its network through libvirt."""
     members = {(member.domain, member.mac): member for member in effective(stored.joined_nics)}
-    return {
-        f"{name}:{interface}": members[node.domain, interface]
-        for name, node in stored.topology.nodes.items()
-        if isinstance(node, Vm) and name not in stored.declared.nodes
-        for interface in node.interfaces
-        if (node.domain, interface) in members
-    }
+    by_end = {}
+    for name, node in stored.topology.nodes.items():
+        if not isinstance(node, Vm) or name in stored.declared.nodes:
+            continue
+        for mac in node.interfaces:
+            if (node.domain, mac) in members:
+                by_end[f"{name}:{mac}"] = members[node.domain, mac]
+    return by_end
 
 
 def _networks(node: Node) -> Iterator[str]:

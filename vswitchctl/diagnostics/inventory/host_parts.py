@@ -121,27 +121,23 @@ def _state_on_host(
 
     `parts` is the host's reply, or an error message, or None if the host has never connected.
     """
+    state: State = Status.APPLYING, f"host {host} has not applied generation {stored.generation} yet"
     if parts is None:
-        state_of_part = (
-            Status.PENDING,
-            f"the daemon of host {host} has never been seen; for details, run: vswitchctl show hosts",
-        )
+        reason = f"the daemon of host {host} has never been seen; for details, run: vswitchctl show hosts"
+        state = Status.PENDING, reason
     elif isinstance(parts, str):
-        state_of_part = Status.STALE, parts
-    else:
-        part = parts.get(stored.topology.name)
-        if part is not None and part.status not in TOPOLOGY_WIDE_STATUSES:
-            if part.status is not Status.IN_SYNC or part.generation >= stored.generation:
-                state = part.status, f"{host}: {part.reason}" if part.reason else ""
-                return state, (
-                    (entity_state.entity, (entity_state.status, f"{host}: {entity_state.reason}"))
-                    for entity_state in part.entities
-                )
-        elif part is not None and part.reason:
-            state_of_part = part.status, f"{host}: {part.reason}"
-            return state_of_part, ((entity, state_of_part) for entity in entities_at(stored, host))
-        state_of_part = Status.APPLYING, f"host {host} has not applied generation {stored.generation} yet"
-    return state_of_part, ((entity, state_of_part) for entity in entities_at(stored, host))
+        state = Status.STALE, parts
+    elif stored.topology.name in parts:
+        part = parts[stored.topology.name]
+        reason = f"{host}: {part.reason}" if part.reason else ""
+        if part.status in TOPOLOGY_WIDE_STATUSES:
+            if reason:
+                state = part.status, reason
+        elif part.status is not Status.IN_SYNC or part.generation >= stored.generation:
+            reported = ((item.entity, (item.status, f"{host}: {item.reason}")) for item in part.entities)
+            return (part.status, reason), reported
+    # The host has said nothing about single objects, so they all share the state of the topology.
+    return state, ((entity, state) for entity in entities_at(stored, host))
 
 
 def merged_state(states: Iterable[State]) -> State:
@@ -149,7 +145,7 @@ def merged_state(states: Iterable[State]) -> State:
 
     The combined reason lists the hosts that are not in sync, with the worst host first.
     """
-    unsynced = [state for state in states if state[0] is not Status.IN_SYNC]
+    unsynced: list[State] = [(status, reason) for status, reason in states if status is not Status.IN_SYNC]
     ordered = list[State]()
     while unsynced:
         ordered.append(worst_state(unsynced))
@@ -157,5 +153,7 @@ def merged_state(states: Iterable[State]) -> State:
     if not ordered:
         return Status.IN_SYNC, ""
     reasons = [reason for _, reason in ordered if reason]
-    omitted = [f"{counted(len(reasons) - MAX_REASONS, 'more host')}"] if len(reasons) > MAX_REASONS else []
-    return ordered[0][0], "; ".join([*reasons[:MAX_REASONS], *omitted])
+    if len(reasons) > MAX_REASONS:
+        reasons[MAX_REASONS:] = [counted(len(reasons) - MAX_REASONS, "more host")]
+    worst_status, _ = ordered[0]
+    return worst_status, "; ".join(reasons)

@@ -16,7 +16,7 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
@@ -149,7 +149,10 @@ class Macs:
         if table_id(flow.key) not in TABLES:
             return None
         decoded = describe(Flow(flow.key, flow.value))
-        match = dict(part.partition("=")[::2] for part in decoded.match_text.split(","))
+        match = {}
+        for part in decoded.match_text.split(","):
+            field, _, value = part.partition("=")
+            match[field] = value
         port = _PORT.search(decoded.actions_text)
         refused = table_id(flow.key) == REFUSED_MACS.id
         mac = match.get("dl_src" if refused else "dl_dst", "")
@@ -198,13 +201,13 @@ def _parse_match_value(text: str) -> int:
 
 
 def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -> tuple[str, ...]:
-    declared = tuple(text.partition("/")[0] for text in interface.ip)
+    declared = tuple(map(strip_prefix_length, interface.ip))
     node_name, mac = split_end(end)
     node = stored.topology.nodes[node_name]
     if declared or not isinstance(node, Vm):
         return declared
     lease = leases.get(VifKey(node.domain, mac))
-    return () if lease is None else tuple(text.partition("/")[0] for text in lease.texts)
+    return () if lease is None else tuple(map(strip_prefix_length, lease.texts))
 
 
 def _gateway_views(stored: Stored) -> Iterator[MacView]:
@@ -241,7 +244,11 @@ def mac_views(
     views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))
     for bridge in macs.bridges:
         views += macs.learned(bridge, read(bridge))
-    return tuple(sorted(views, key=lambda v: (v.topology, v.network, v.mac, v.kind, v.bridge, v.ofport or 0)))
+    return tuple(sorted(views, key=_listing_order))
+
+
+def _listing_order(view: MacView) -> tuple[str, str, str, str, str, int]:
+    return view.topology, view.network, view.mac, view.kind, view.bridge, view.ofport or 0
 
 
 class MacTableService:
@@ -275,12 +282,12 @@ class MacTableService:
         ):
             return {}
         leases = dict(domains.addresses())
-        by_name = {
-            VifKey(domain.name, interface.mac): leases[key]
-            for domain in domains.read().domains
-            for interface in domain.interfaces
-            if (key := VifKey(domain.uuid, interface.mac)) in leases
-        }
+        by_name = {}
+        for domain in domains.read().domains:
+            for interface in domain.interfaces:
+                key = VifKey(domain.uuid, interface.mac)
+                if key in leases:
+                    by_name[VifKey(domain.name, interface.mac)] = leases[key]
         return leases | by_name
 
 

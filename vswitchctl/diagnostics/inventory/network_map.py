@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.diagnostics.inventory.views import worst_state
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import EntityStatus
@@ -56,25 +56,28 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             states, (Section.NODES.id(name), *(Section.INTERFACES.id(end) for end in ends))
         )
         entity = states.get(Section.NODES.id(name))
+        addresses: list[str] = []
+        acls: list[str] = []
+        for interface in interfaces.values():
+            addresses += map(strip_prefix_length, interface.ip)
+            acls += interface.enforced_acls
         yield MapNode(
             topology=topology.name,
             name=name,
             kind=node.kind,
-            host=places[name] or host if name in places else "",
+            host=(places[name] or host) if name in places else "",
             tenant=getattr(node, "tenant", ""),
             networks=tuple(networks),
-            addresses=tuple(ip.partition("/")[0] for interface in interfaces.values() for ip in interface.ip),
+            addresses=tuple(addresses),
             macs=tuple(map(topology.endpoint_mac, ends)),
-            acls=tuple(
-                dict.fromkeys(acl for interface in interfaces.values() for acl in interface.enforced_acls)
-            ),
+            acls=tuple(dict.fromkeys(acls)),
             interfaces=ends,
             attachments=tuple(
                 MapInterface(
                     end=end,
                     network=interface.network,
                     router=routers.get(interface.network, ""),
-                    addresses=tuple(ip.partition("/")[0] for ip in interface.ip),
+                    addresses=tuple(map(strip_prefix_length, interface.ip)),
                 )
                 for end, interface in zip(ends, interfaces.values(), strict=True)
             ),
@@ -115,10 +118,12 @@ def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
     switches: dict[str, dict[str, str]] = defaultdict(dict)
-    for link in topology.links if uplinks else ():
-        for end, switch in link.ways:
-            for network in networks_of(uplinks[end]) if end in uplinks else ():
-                switches[network][end] = switch
+    if uplinks:
+        for link in topology.links:
+            for end, switch in link.ways:
+                if end in uplinks:
+                    for network in networks_of(uplinks[end]):
+                        switches[network][end] = switch
     uplinks_by_tag: dict[int, set[str]] = defaultdict(set)
     for network, members in lans_of(topology, switches).items():
         for name in members:

@@ -29,7 +29,9 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
         for end in link.ends:
             links[end].append(Section.LINKS.id(link_name(link)))
     for name, network in topology.networks.items():
-        owned = [Section.NETWORKS.id(name), *(entity for end in ends[name] for entity in links[end])]
+        owned = [Section.NETWORKS.id(name)]
+        for end in ends[name]:
+            owned += links[end]
         status, reason = worst(Owner(topology.name, entity) for entity in owned)
         yield NetworkView(
             **declared_fields(stored, "networks", name, network), tenant=network.tenant,
@@ -61,7 +63,11 @@ def generation_views(
     `current` is the version in use, or 0 for a deleted topology. `waiting` lists the changes that will be
     rolled back unless the user confirms them.
     """
-    pending = next((entry for entry in waiting if entry[:2] == (topology, current)), None)
+    pending = None
+    for change in waiting:
+        if change.topology == topology and change.generation == current:
+            pending = change
+            break
     for entry in generations:
         timer = pending if entry.number == current else None
         yield GenerationView(

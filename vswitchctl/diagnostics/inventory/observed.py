@@ -60,10 +60,15 @@ class ObservedService(DeclaredService):
         """Return the status, the datapath type and the Open vSwitch version of this host."""
         last_pass = self._loop.snapshot().last_pass
         failed = [name for name, outcome in last_pass.outcomes.items() if not outcome.verified]
-        status = Status.STALE if last_pass.stale else Status.FAILED if failed else Status.IN_SYNC
-        reason = last_pass.stale or (
-            f"number of topologies that are not in sync: {len(failed)}" if failed else ""
-        )
+        if last_pass.stale:
+            status = Status.STALE
+            reason = last_pass.stale
+        elif failed:
+            status = Status.FAILED
+            reason = f"number of topologies that are not in sync: {len(failed)}"
+        else:
+            status = Status.IN_SYNC
+            reason = ""
         datapath = ""
         version = ""
         try:
@@ -71,13 +76,15 @@ class ObservedService(DeclaredService):
             datapath = "system" if self._loop.preview.system_datapath(ovs) else "netdev"
             version = self._loop.ovs.version
         except RetryableError as error:
-            status, reason = Status.STALE, str(error)
+            status = Status.STALE
+            reason = str(error)
         problems = self._problems()
+        reasons = [reason, *problems] if reason else problems
         return (
             HostView(
                 name=self._host,
                 status=status,
-                reason="; ".join([*([reason] if reason else []), *problems]),
+                reason="; ".join(reasons),
                 problems=problems,
                 version=vswitchctl.__version__,
                 applied={
@@ -149,7 +156,8 @@ class ObservedService(DeclaredService):
         views = []
         hidden = {name for name, stored in self._here.read().items() if not concerns_caller(stored.topology)}
         ports = last_pass.desired.ovs.ports.items()
-        for key, port in sorted(item for item in ports if item[1].owner.topology not in hidden):
+        visible = [(key, port) for key, port in ports if port.owner.topology not in hidden]
+        for key, port in sorted(visible):
             status, reason = states.of(port.owner)
             views.append(
                 PortView(

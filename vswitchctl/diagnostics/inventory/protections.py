@@ -6,6 +6,7 @@ These protections work outside the OpenFlow tables. The commands `doctor` and `v
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from typing import Literal
 
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
 from vswitchctl.drivers.dnsmasq.request_filter import has_request_filter
@@ -70,12 +71,17 @@ class ProtectionService:
 def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView]:
     """Yield the status of each tc filter that protects the host from VM and namespace traffic."""
     for owner, device, problem, exposed in filters:
+        status: Literal["open", "blocked", "protected"] = "protected"
+        if exposed:
+            status = "open"
+        elif problem:
+            status = "blocked"
         yield ProtectionView(
             topology=owner.topology,
             entity=owner.entity,
             name=device,
             kind="filter",
-            status="open" if exposed else "blocked" if problem else "protected",
+            status=status,
             reason=problem,
             remedy=FILTER_REMEDY.format(device) if problem else "",
         )
@@ -120,10 +126,11 @@ def _uplink_views(
     local: Topology, desired: DesiredState, devices: Mapping[str, Device], filtered: Set[str]
 ) -> Iterator[ProtectionView]:
     """Report the uplinks through which frames can reach the host's IP stack."""
-    on_shared_lan = {
-        end for topology, *ends in desired.lan_uplinks.values() if topology == local.name for end in ends
-    }
-    for name, bridge in (link_ends for link in local.links for link_ends in link.ways):
+    on_shared_lan: set[str] = set()
+    for topology, *ends in desired.lan_uplinks.values():
+        if topology == local.name:
+            on_shared_lan.update(ends)
+    for name, bridge in _linked_pairs(local):
         uplink = local.nodes.get(name)
         spec = desired.ovs.bridges.get(bridge)
         if not isinstance(uplink, Uplink) or uplink.through_host or spec is None:
@@ -164,15 +171,16 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
 
     The VM loses this access as soon as the daemon connects the NIC to its bridge.
     """
-    nics = {
-        (name, nic.mac): nic
-        for domain in domains.domains
-        for name in (domain.name, domain.uuid)
-        for nic in domain.interfaces
-    }
+    nics = {}
+    for domain in domains.domains:
+        for domain_name in (domain.name, domain.uuid):
+            for interface in domain.interfaces:
+                nics[domain_name, interface.mac] = interface
+    if not nics:
+        return
     own_bridges = {name for name, node in local.nodes.items() if _is_own_linux_bridge(node)}
     own_networks = {network.name for network in domains.networks if is_ours(network.uuid)}
-    for end, bridge in (link_ends for link in local.links for link_ends in link.ways) if nics else ():
+    for end, bridge in _linked_pairs(local):
         name, mac = split_end(end)
         vm = local.nodes.get(name)
         target = local.nodes.get(bridge)
@@ -193,6 +201,12 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
                 ),
                 remedy="" if nic.type == "ethernet" else NIC_REMEDY,
             )
+
+
+def _linked_pairs(topology: Topology) -> Iterator[tuple[str, str]]:
+    """Yield each end of each link together with the opposite end."""
+    for link in topology.links:
+        yield from link.ways
 
 
 def _is_own_linux_bridge(node: object) -> bool:

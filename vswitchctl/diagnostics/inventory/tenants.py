@@ -6,7 +6,7 @@ comes from the last reconcile pass.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.diagnostics.inventory.views import Statuses
@@ -51,10 +51,11 @@ def _group_by_tenant(topology: Topology) -> dict[str, TenantObjects]:
     for objects in by_endpoint.values():
         objects.endpoints += 1
     for link in topology.links:
-        for objects in {
-            id(tenant_of_end): tenant_of_end for end in link.ends if (tenant_of_end := by_endpoint.get(end))
-        }.values():
-            objects.links.append(link_name(link))
+        first, second = (by_endpoint.get(end) for end in link.ends)
+        if first is not None:
+            first.links.append(link_name(link))
+        if second is not None and second is not first:
+            second.links.append(link_name(link))
     return owned
 
 
@@ -62,10 +63,12 @@ def tenant_views(topology: str, owned: Mapping[str, TenantObjects], states: Stat
     """Yield the API view of every tenant in a topology."""
     uncertain = states.uncertain(topology)
     for tenant, objects in owned.items():
-        entities = objects.entities() if uncertain is None or uncertain else ()
-        status, reason = states.worst(
-            Owner(topology, entity) for entity in entities if uncertain is None or entity in uncertain
-        )
+        entities: Iterable[EntityId] = ()
+        if uncertain is None:
+            entities = objects.entities()
+        elif uncertain:
+            entities = (entity for entity in objects.entities() if entity in uncertain)
+        status, reason = states.worst(Owner(topology, entity) for entity in entities)
         yield TenantView(
             topology=topology, name=tenant, networks=tuple(objects.networks),
             namespaces=tuple(objects.namespaces), endpoints=objects.endpoints, status=status, reason=reason,

@@ -65,12 +65,15 @@ class Statuses:
 
     def of(self, owner: Owner) -> State:
         own_state = self._local_state(owner)
-        if own_state[0] in TOPOLOGY_WIDE_STATUSES and owner.entity not in self._local_entities.get(
-            owner.topology, (owner.entity,)
-        ):
+        status, _ = own_state
+        if status in TOPOLOGY_WIDE_STATUSES and not self._is_local(owner):
             own_state = Status.IN_SYNC, ""
         remote_state = self._remote_states.get(owner)
         return own_state if remote_state is None else worst_state((own_state, remote_state))
+
+    def _is_local(self, owner: Owner) -> bool:
+        local_entities = self._local_entities.get(owner.topology)
+        return local_entities is None or owner.entity in local_entities
 
     def _local_state(self, owner: Owner) -> State:
         outcome = self._last.outcomes.get(owner.topology)
@@ -156,11 +159,10 @@ def reported_status(stored: Stored, reports: Mapping[str, Report]) -> tuple[Stat
         for host, report in reports_by_host.items()
         if report is not None
     }
-    status = next(
-        (bad_status for bad_status in (Status.FAILED, Status.PENDING) if bad_status.value in reasons),
-        Status.IN_SYNC,
-    )
-    return status, reasons.get(status.value, "") if status is not Status.IN_SYNC else ""
+    for status in (Status.FAILED, Status.PENDING):
+        if status.value in reasons:
+            return status, reasons[status.value]
+    return Status.IN_SYNC, ""
 
 
 def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView]:
@@ -177,7 +179,8 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
             devices[port.owner.entity].append(key.name)
     for attachment, key in wiring.bonds.items():
         members = wiring.ovs.ports[key].devices(key.name)
-        devices[wiring.ovs.ports[wiring.ports[attachment]].owner.entity] = list(members)
+        link_port = wiring.ovs.ports[wiring.ports[attachment]]
+        devices[link_port.owner.entity] = list(members)
     for link in topology.links:
         if local_nodes.isdisjoint(split_end(end).node for end in link.ends):
             continue

@@ -96,12 +96,11 @@ class Collector:
 
     def _bridges(self, last: Pass, counts: Counts) -> Iterator[Metric]:
         owners = {name: spec.owner.topology for name, spec in sorted(last.desired.ovs.bridges.items())}
-        flows = [
-            ((owners[name], name, table_word(table)), float(count))
-            for name, bridge_counts in sorted(counts.items())
-            if name in owners
-            for table, count in sorted(bridge_counts.flows.items())
-        ]
+        flows: list[Row] = []
+        for name, bridge_counts in sorted(counts.items()):
+            if name in owners:
+                for table, count in sorted(bridge_counts.flows.items()):
+                    flows.append(((owners[name], name, table_word(table)), float(count)))
         yield _build_metric(metric_families.BRIDGE_FLOWS, flows)
         up = [((topology, name), float(name in counts)) for name, topology in owners.items()]
         yield _build_metric(metric_families.BRIDGE_UP, up)
@@ -118,7 +117,7 @@ class Collector:
         for index, family in enumerate(metric_families.PORTS):
             rows = [
                 (
-                    (*port.owner[:1], port.tenant, port.owner.entity, port.bridge, port.port),
+                    (port.owner.topology, port.tenant, port.owner.entity, port.bridge, port.port),
                     port.counts[index],
                 )
                 for port in ports

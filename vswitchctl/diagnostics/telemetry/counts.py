@@ -72,18 +72,19 @@ def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
     included.
     """
     return {
-        bridge: BridgeCounts(
-            {n: _port_increase(earlier[bridge].ports.get(n), counts) for n, counts in current.ports.items()},
-            current.flows,
-            {
-                c: _rule_increase(earlier[bridge].rules.get(c, (0, 0)), counts)
-                for c, counts in current.rules.items()
-            },
-            current.moment - earlier[bridge].moment,
-        )
+        bridge: _bridge_increase(earlier[bridge], current)
         for bridge, current in after.items()
         if bridge in earlier
     }
+
+
+def _bridge_increase(earlier: BridgeCounts, current: BridgeCounts) -> BridgeCounts:
+    ports = {port: _port_increase(earlier.ports.get(port), counts) for port, counts in current.ports.items()}
+    rules = {
+        cookie: _rule_increase(earlier.rules.get(cookie, (0, 0)), counts)
+        for cookie, counts in current.rules.items()
+    }
+    return BridgeCounts(ports, current.flows, rules, current.moment - earlier.moment)
 
 
 def _port_increase(earlier: PortCounts | None, current: PortCounts) -> PortCounts:
@@ -93,11 +94,11 @@ def _port_increase(earlier: PortCounts | None, current: PortCounts) -> PortCount
 
 
 def _rule_increase(earlier: tuple[int, int], current: tuple[int, int]) -> tuple[int, int]:
-    return (
-        current
-        if current[0] < earlier[0] or current[1] < earlier[1]
-        else (current[0] - earlier[0], current[1] - earlier[1])
-    )
+    earlier_packets, earlier_octets = earlier
+    packets, octets = current
+    if packets < earlier_packets or octets < earlier_octets:
+        return current
+    return packets - earlier_packets, octets - earlier_octets
 
 
 @dataclass(frozen=True)
@@ -140,10 +141,10 @@ def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Port
     """Yield the counters of each managed port, sorted by bridge and port name."""
     for key, spec in sorted(names.ports.items()):
         number = names.ofports.get(key)
-        port_counts = (
-            counts[key.bridge].ports.get(number) if key.bridge in counts and number is not None else None
-        )
-        if port_counts is not None and number is not None:
+        if number is None or key.bridge not in counts:
+            continue
+        port_counts = counts[key.bridge].ports.get(number)
+        if port_counts is not None:
             end = names.behind.get((key.bridge, number), "")
             tenant = tenants.ends.get((spec.owner.topology, end), "")
             is_vlan = spec.type == "patch" and end in names.vlans
@@ -156,8 +157,8 @@ def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleTr
     sums: dict[int, tuple[int, int]] = {}
     for bridge_counts in counts.values():
         for number, (packets, octets) in bridge_counts.rules.items():
-            total = sums.get(number, (0, 0))
-            sums[number] = total[0] + packets, total[1] + octets
+            total_packets, total_octets = sums.get(number, (0, 0))
+            sums[number] = total_packets + packets, total_octets + octets
     for name, stored in sorted(intent.items()):
         rules = list(rules_of(stored.topology, stored.places))
         denied = {last: sums.get(mark, (0, 0))[0] for last, mark in default_deny_cookies(rules).items()}

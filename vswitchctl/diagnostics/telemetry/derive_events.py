@@ -44,9 +44,7 @@ def derive_events(
         *_gateway_events(before.desired, after.desired),
         *_topology_events(before.outcomes, after),
     )
-    unrepaired = (
-        {item.owner: item for item in all_drift.values() if item not in repaired} if all_drift else all_drift
-    )
+    unrepaired = {item.owner: item for item in all_drift.values() if item not in repaired}
     return coalesce_events(events), unrepaired
 
 
@@ -91,14 +89,19 @@ def _host_session_events(before: Pass, after: Pass) -> Iterator[NewEvent]:
         yield NewEvent(EventKind.SESSION_CONNECTED, message, fields={"with": "host"})
 
 
+def _active_gateways(state: DesiredState) -> set[tuple[Owner, str]]:
+    """Return the network and the bridge of each gateway for which this host replies on a physical LAN."""
+    return {
+        (entry.owner, entry.bridge) for entry in state.answered if Section.NETWORKS.has(entry.owner.entity)
+    }
+
+
 def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
     """Yield an event if this host becomes, or stops being, the active gateway host of a network."""
     if was.answered == now.answered:
         return
-    old, new = (
-        {(entry.owner, entry.bridge) for entry in state.answered if Section.NETWORKS.has(entry.owner.entity)}
-        for state in (was, now)
-    )
+    old = _active_gateways(was)
+    new = _active_gateways(now)
     for kind, gateways in ((EventKind.GATEWAY_TAKEN, new - old), (EventKind.GATEWAY_LEFT, old - new)):
         for owner, bridge in sorted(gateways):
             network = Section.NETWORKS.name_of(owner.entity)
@@ -131,11 +134,8 @@ def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs 
 
 def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
     yield from _bridge_events(previous.owned.bridges, current.owned.bridges)
-    for key in (
-        sorted(previous.ofports.keys() | current.ofports.keys())
-        if previous.ofports != current.ofports
-        else ()
-    ):
+    keys = previous.ofports.keys() | current.ofports.keys() if previous.ofports != current.ofports else ()
+    for key in sorted(keys):
         old = previous.ofports.get(key)
         new = current.ofports.get(key)
         if old == new:
@@ -205,7 +205,8 @@ def _libvirt_events(previous: ObservedDomains, current: ObservedDomains) -> Iter
     for uri in sorted(previous.silent.keys() - current.silent.keys()):
         message = f"libvirt at {uri} is reachable"
         yield NewEvent(EventKind.SESSION_CONNECTED, message, fields={"with": uri})
-    old, new = ({domain.uuid: domain for domain in domains.domains} for domains in (previous, current))
+    old = {domain.uuid: domain for domain in previous.domains}
+    new = {domain.uuid: domain for domain in current.domains}
     for uuid in sorted(old.keys() | new.keys()):
         yield from _domain_events(old.get(uuid), new.get(uuid))
 

@@ -33,7 +33,8 @@ class Instruments(Watcher):
     """Records metrics about reconcile passes, database transactions, migrations and faults."""
 
     def __init__(self) -> None:
-        registry = self._registry = CollectorRegistry()
+        registry = CollectorRegistry()
+        self._registry = registry
         self._seconds = Histogram(
             metric_families.PASS_SECONDS.name,
             metric_families.PASS_SECONDS.help,

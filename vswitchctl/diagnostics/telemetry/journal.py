@@ -180,7 +180,8 @@ class Journal:
         """
         with self._changed:
             if number > self._last:
-                number = reported = 0
+                number = 0
+                reported = 0
             discarded = max((ring.gone for ring in self._rings(event_filter)), default=0)
             missed = self._count_discarded(number, discarded) - reported
             self._lost += missed

@@ -59,8 +59,10 @@ class CounterCache:
         The caller must hold the bridge's lock, so that concurrent callers share the result of one read.
         """
         cached = self._last.get(bridge)
-        if cached is not None and cached[0] >= max(not_before, self._clock() - CACHE_INTERVAL):
-            return cached[1]
+        if cached is not None:
+            read_at, cached_result = cached
+            if read_at >= max(not_before, self._clock() - CACHE_INTERVAL):
+                return cached_result
         self.reads += 1
         result: BridgeCounts | RetryableError
         try:

@@ -53,7 +53,8 @@ class Recorder(Watcher):
         ovs = self._last.ovs
         key = PortKey(bridge, port)
         spec = None if ovs is None else _port_of(ovs, key)
-        if spec is None or up == (key not in self._down):
+        was_up = key not in self._down
+        if spec is None or up == was_up:
             return
         self._down ^= {key}
         kind = EventKind.PORT_UP if up else EventKind.PORT_DOWN

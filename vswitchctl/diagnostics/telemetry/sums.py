@@ -62,9 +62,8 @@ class Sums:
         zero_counts = {bridge: BridgeCounts() for bridge in counts}
         previous = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
         increments: dict[tuple[str, _Labels], float] = defaultdict(float)
-        for family, labels, value in _list_increments(
-            names, tenants, since({**zero_counts, **previous}, counts)
-        ):
+        increase = since({**zero_counts, **previous}, counts)
+        for family, labels, value in _list_increments(names, tenants, increase):
             increments[family.name, labels] += value
         self._sums = {series: self._sums.get(series, 0.0) + value for series, value in increments.items()}
         all_counts = {**self._last, **counts}
@@ -84,7 +83,10 @@ def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iter
         if port.tenant and port.summed:
             tenant_labels = (port.owner.topology, port.tenant)
             counted = port.counts
-            yield from zip(_TENANT_FAMILIES[:-1], (tenant_labels,) * 4, counted[:4], strict=True)
+            yield metric_families.TENANT_RX_PACKETS, tenant_labels, counted.rx_packets
+            yield metric_families.TENANT_TX_PACKETS, tenant_labels, counted.tx_packets
+            yield metric_families.TENANT_RX_BYTES, tenant_labels, counted.rx_bytes
+            yield metric_families.TENANT_TX_BYTES, tenant_labels, counted.tx_bytes
             yield (
                 metric_families.TENANT_DROPS,
                 (*tenant_labels, "port"),

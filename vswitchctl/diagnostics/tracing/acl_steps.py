@@ -20,8 +20,11 @@ def find_allowing_step(origins: FlowOrigins, walk: Walk, last: int) -> int | Non
     """Return the index of the last trace step at which an explicit ACL rule allowed the packet."""
     for number in reversed(walk.way_to(last)):
         step = walk.steps[number]
-        if step.table in ACL_TABLES and (cause := origins.owner(step)) and cause[1]:
-            return number
+        cause = origins.owner(step) if step.table in ACL_TABLES else None
+        if cause is not None:
+            _, rule = cause
+            if rule:
+                return number
     return None
 
 
@@ -29,7 +32,11 @@ def describe_audited_denials(origins: FlowOrigins, walk: Walk, last: int) -> Ite
     """Yield a clause for each interface whose ACLs would deny a packet that the step `last` delivers."""
     if not any(f"resubmit(,{AUDIT_KEY.id})" in step.actions for step in walk.steps):
         return
-    for step in (walk.steps[number] for visit in visits_up_to(walk, last) for number in visit):
-        if leads_to(step, AUDIT_KEY) and (cause := origins.owner(step)):
-            end = split_entity(cause[0].entity).name
-            yield f"the ACLs of {end} would deny the packet, but are in audit mode{origins.line(cause[0])}"
+    for visit in visits_up_to(walk, last):
+        for number in visit:
+            step = walk.steps[number]
+            cause = origins.owner(step) if leads_to(step, AUDIT_KEY) else None
+            if cause is not None:
+                owner, _ = cause
+                end = split_entity(owner.entity).name
+                yield f"the ACLs of {end} would deny the packet, but are in audit mode{origins.line(owner)}"

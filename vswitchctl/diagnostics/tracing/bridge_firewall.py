@@ -39,4 +39,6 @@ def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, hos
 
 def _is_filtered(packet: str) -> bool:
     """Check whether br_netfilter passes this packet to iptables or ip6tables in a Linux bridge."""
-    return filters_bridges(6) if "ipv6_dst=" in packet else "nw_dst=" in packet and filters_bridges(4)
+    if "ipv6_dst=" in packet:
+        return filters_bridges(6)
+    return "nw_dst=" in packet and filters_bridges(4)

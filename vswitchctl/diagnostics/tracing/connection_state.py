@@ -62,27 +62,34 @@ def look_up_connection(
 
     `entries` is a function that reads the conntrack entries of the zone.
     """
+    protocol, source, destination, _, _ = connection
     if given is None:
         # Skip the conntrack lookup for ICMP, because every new ping starts a new connection.
-        entry = None if connection[0] in ICMP_PROTOCOLS else _find_entry(entries(), connection)
-        return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
+        entry = None if protocol in ICMP_PROTOCOLS else _find_entry(entries(), connection)
+        state, mark = entry or (NEW, 0)
+        return ConntrackLookup(zone, state, mark, known=entry is not None)
     opener = given.opened or connection
+    _, client, _, _, _ = opener
     entry = _find_entry(entries(), opener)
-    mark = 0 if entry is None else entry[1]
+    _, mark = entry or (NEW, 0)
     if given.state:
         return ConntrackLookup(zone, given.state, mark, known=False)
     if entry is None:
         return ConntrackLookup(zone, UNTRACKED if given.error else NEW, 0, known=False)
     # An ICMP error is sent to the sender of the packet that caused the error.
     if given.error:
-        state = RELATED_REPLY if connection[2] == opener[1] else RELATED
+        state = RELATED_REPLY if destination == client else RELATED
     else:
-        state = REPLY if connection[1] != opener[1] else ESTABLISHED
+        state = ESTABLISHED if source == client else REPLY
     return ConntrackLookup(zone, state, mark, known=True)
 
 
 def _find_entry(lines: Iterable[str], connection: Connection) -> tuple[str, int] | None:
-    return next(filter(None, (match_conntrack_entry(line, connection) for line in lines)), None)
+    for line in lines:
+        entry = match_conntrack_entry(line, connection)
+        if entry is not None:
+            return entry
+    return None
 
 
 def original_fields(connection: Connection, given: GivenConnection | None, state: str) -> dict[str, str]:
@@ -91,13 +98,13 @@ def original_fields(connection: Connection, given: GivenConnection | None, state
         connection = given.opened
         state = ESTABLISHED
     protocol, source, destination, first, second = connection
+    kind = "ct_ipv6" if ":" in source else "ct_nw"
     if "rpl" in state:
         source, destination = destination, source
         if protocol in ICMP_PROTOCOLS:
             first = "8" if protocol == "1" else "128"
         else:
             first, second = second, first
-    kind = "ct_ipv6" if ":" in connection[1] else "ct_nw"
     return {
         "ct_nw_proto": protocol, f"{kind}_src": source, f"{kind}_dst": destination,
         "ct_tp_src": first, "ct_tp_dst": second,

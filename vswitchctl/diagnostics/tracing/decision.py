@@ -47,8 +47,12 @@ class FlowOrigins:
         """Return a phrase such as 'acl web rule 3 (two-tenants.yaml:31)'."""
         section, name = split_entity(owner.entity)
         noun = {"acls": "acl", "routers": "router", "networks": "network", "nodes": "bridge"}.get(section, "")
-        words = {"routers": f" route {rule}"} if rule < FLOATING_RULE else {"routers": ""}
-        part = words.get(section, f" rule {rule}") if rule else ""
+        if not rule:
+            part = ""
+        elif section != "routers":
+            part = f" rule {rule}"
+        else:
+            part = f" route {rule}" if rule < FLOATING_RULE else ""
         return f"{noun} {name}".strip() + part + self.line(owner, rule)
 
     def line(self, owner: Owner, rule: int = 0) -> str:

@@ -56,7 +56,8 @@ def resolve_destination(
         )
     host = hosts.host_of(source.bridge)
     code = ""
-    for family in [version] if version else [one for one in (4, 6) if source.addresses(one)]:
+    families = [version] if version else [family for family in (4, 6) if source.addresses(family)]
+    for family in families:
         request = LookupRequest(
             topology=source.topology.name, network=source.network, name=name, version=family
         )

@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name
@@ -115,8 +115,8 @@ def find_sender(names: HostNames, text: str) -> Sender:
 
 def find_endpoint(intent: Intent, text: str) -> tuple[Stored, str]:
     """Return the topology and the name of an interface on any host. Raises NotFound and UserError."""
-    topology, slash, name = text.rpartition("/")
-    searched = [stored for key, stored in intent.items() if not slash or key == topology]
+    topology, name = split_qualified_name(text)
+    searched = [stored for key, stored in intent.items() if "/" not in text or key == topology]
     matches = vm_endpoints(intent, text) or list(_match_endpoints(searched, name))
     if not matches:
         raise unknown_vm(intent, text) or _unknown_endpoint_error(intent, text, name)
@@ -182,8 +182,12 @@ def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
     if end in stored.topology.endpoints():
         return Sender(stored, end, bridge, port)
     node = stored.topology.nodes.get(end)
-    entity = Section.NODES.id(end) if isinstance(node, Uplink | LinuxBridge) else owner.entity
-    inside = node.network or "" if isinstance(node, Uplink | LinuxBridge) else ""
+    if isinstance(node, Uplink | LinuxBridge):
+        entity = Section.NODES.id(end)
+        inside = node.network or ""
+    else:
+        entity = owner.entity
+        inside = ""
     return Sender(stored, end or split_entity(owner.entity).name, bridge, port, entity=entity, inside=inside)
 
 
@@ -229,8 +233,10 @@ def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]
     error = unknown_vm(names.intent, text)
     if error is not None:
         raise error
-    topology, slash, name = text.rpartition("/")
-    return ([names.topology(topology)] if slash else list(names.intent.values())), name
+    topology, name = split_qualified_name(text)
+    if "/" in text:
+        return [names.topology(topology)], name
+    return list(names.intent.values()), name
 
 
 def _match_endpoints(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
@@ -300,7 +306,8 @@ def _find_ingress_bridge(stored: Stored, end: str) -> tuple[str, str, Owner]:
             switch = next(link_end for link_end in link.ends if link_end != end)
             if isinstance(topology.nodes.get(switch), Bridge):
                 return "", switch, Owner(name, Section.LINKS.id(link_name(link)))
-            return switch, *_find_ovs_bridge_behind(topology, end, switch)
+            bridge, owner = _find_ovs_bridge_behind(topology, end, switch)
+            return switch, bridge, owner
     raise UserError(f"endpoint '{end}' has no link", "add a link for the endpoint to the topology file")
 
 

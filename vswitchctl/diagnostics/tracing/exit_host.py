@@ -71,7 +71,8 @@ def follow_through_host(
                 sender = str(transit.host)
             destination = str(transit.router) if is_forwarded else destination
             return _joined(view, trace_inward(found.uplink, sender, destination), found.router)
-    if is_here and (reason := _find_obstacle(address)):
+    reason = _find_obstacle(address) if is_here else ""
+    if reason:
         return _dropped(view, f"the host drops the packet, because {reason}")
     return view
 

@@ -19,7 +19,7 @@ from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
@@ -152,7 +152,9 @@ class Hosts:
         place = placement(stored.topology).get(node)
         if place is None or is_switch(place):
             return ""
-        return self.names.host if is_here(place, self.names.host, stored.home) else place or stored.home
+        if is_here(place, self.names.host, stored.home):
+            return self.names.host
+        return place or stored.home
 
     def _load_all_topologies(self) -> None:
         self.names = replace(self.names, intent={**self._read_all_topologies(), **self.names.intent})
@@ -209,22 +211,22 @@ class Hosts:
 
 def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNames:
     """Convert a remote host's lists of bridges and ports to the lookup tables that a trace uses."""
-    keys = {PortKey(view.bridge, view.name): view for view in ports}
+    views = {PortKey(view.bridge, view.name): view for view in ports}
+    bridge_specs = {
+        view.name: OvsBridgeSpec(Owner(view.topology, Section.NODES.id(view.name)), view.datapath)
+        for view in bridges
+        if view.kind == "bridge"
+    }
+    port_specs = {}
+    for key, view in views.items():
+        owner = Owner(view.topology, EntityId(view.entity))
+        port_specs[key] = OvsPortSpec(owner, "" if view.type == "system" else view.type)
     return HostNames(
-        {},
-        {
-            view.name: OvsBridgeSpec(Owner(view.topology, Section.NODES.id(view.name)), view.datapath)
-            for view in bridges
-            if view.kind == "bridge"
-        },
-        {
-            key: OvsPortSpec(
-                Owner(view.topology, EntityId(view.entity)), "" if view.type == "system" else view.type
-            )
-            for key, view in keys.items()
-        },
-        {key: view.ofport for key, view in keys.items() if view.ofport is not None},
-        towards={key: view.towards for key, view in keys.items() if view.towards},
+        intent={},
+        bridges=bridge_specs,
+        ports=port_specs,
+        ofports={key: view.ofport for key, view in views.items() if view.ofport is not None},
+        towards={key: view.towards for key, view in views.items() if view.towards},
     )
 
 
@@ -233,7 +235,7 @@ def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     vms = vm_endpoints(intent, text)
     if vms:
         return [(stored, split_end(end).node) for stored, end in vms]
-    topology, _, name = text.rpartition("/")
+    topology, name = split_qualified_name(text)
     node = split_end(name).node
     return [
         (stored, node)

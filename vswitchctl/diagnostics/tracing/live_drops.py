@@ -11,7 +11,6 @@ caches are always filtered, and dumps use at most 10% of the thread's time.
 
 from __future__ import annotations
 
-import itertools
 import re
 import threading
 import time
@@ -117,16 +116,20 @@ class LiveService:
     ) -> Iterator[tuple[DroppedPacket, ...]]:
         end = time.monotonic() + query.timeout
         remaining = query.count
-        while (remaining is None or remaining > 0) and (seconds_left := end - time.monotonic()) > 0:
+        seconds_left = end - time.monotonic()
+        while seconds_left > 0 and (remaining is None or remaining > 0):
             # Polling is necessary, because the datapath does not announce counter changes.
             threading.Event().wait(min(POLL_INTERVAL, seconds_left))
             names = self._flows.names()
-            drops, left_out = self._explain_drops(names, selection, look, self._read(names, selection, look))
-            drops = [view.model_copy(update={"left_out": left_out}) for view in drops[:1]] + drops[
-                1:remaining
-            ]
+            grown = self._read(names, selection, look)
+            drops, left_out = self._explain_drops(names, selection, look, grown)
+            drops = drops[:remaining]
+            if drops:
+                drops[0] = drops[0].model_copy(update={"left_out": left_out})
             yield tuple(drops)
-            remaining = None if remaining is None else remaining - len(drops)
+            if remaining is not None:
+                remaining -= len(drops)
+            seconds_left = end - time.monotonic()
 
     def _ports(self) -> Ports:
         return parse_ports(self._appctl("dpif/show"))
@@ -162,7 +165,9 @@ class LiveService:
         if not size:
             return iter(())
         text = selection.text(kind, look.ports, large=large)
-        options = ("-m", "--no-names", f"{kind}@ovs-{kind}", *([f"filter={text}"] if text else ()))
+        options = ["-m", "--no-names", f"{kind}@ovs-{kind}"]
+        if text:
+            options.append(f"filter={text}")
         dump = self._appctl("dpctl/dump-flows", *options)
         return (flow for flow in parse_flows(dump.split("\n")) if flow.drops)
 
@@ -171,7 +176,8 @@ class LiveService:
     ) -> tuple[list[DroppedPacket], int]:
         judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
-        left_out = traces = 0
+        left_out = 0
+        traces = 0
         for growth in grown:
             if traces >= MAX_TRACES:
                 left_out += 1
@@ -180,7 +186,8 @@ class LiveService:
             if sender is not None:
                 traces += 1
                 view = self._explain_drop(names, judge, selection, growth, sender)
-                shown += [view] if view is not None else []
+                if view is not None:
+                    shown.append(view)
         return shown, left_out
 
     def _explain_drop(
@@ -241,8 +248,13 @@ def is_flood_without_receivers(traced: Traced, port: int) -> bool:
     """Check whether a broadcast or multicast frame was dropped because it had no receivers."""
     target = headers(traced.flow).get("dl_dst", "")
     floods = [step.actions for step in traced.steps if step.table == FLOOD.id and step.priority]
-    copies = {int(copy, 0) for actions in floods for copy in _FLOOD_PORT.findall(",".join(actions))}
-    return bool(floods) and bool(int(target[:2] or "0", 16) & 1) and copies <= {port}
+    if not floods:
+        return False
+    output_ports: set[int] = set()
+    for actions in floods:
+        output_ports.update(int(number, 0) for number in _FLOOD_PORT.findall(",".join(actions)))
+    is_multicast = bool(int(target[:2] or "0", 16) & 1)
+    return is_multicast and output_ports <= {port}
 
 
 def is_reply_to_probe(traced: Traced) -> bool:
@@ -289,8 +301,10 @@ def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: 
         end = split_entity(zone_owner[0].entity).name
         with suppress(NotFound, UserError):  # Keep the bridge name if the endpoint is disconnected.
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
-            resumed_count = len(list(itertools.takewhile(lambda step: step.bridge == ingress_bridge, steps)))
-            steps[:resumed_count] = [step._replace(bridge=bridge) for step in steps[:resumed_count]]
+            for number, step in enumerate(traced.steps):
+                if step.bridge != ingress_bridge:
+                    break
+                steps[number] = step._replace(bridge=bridge)
     last = len(steps) - 1
     mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
     return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)

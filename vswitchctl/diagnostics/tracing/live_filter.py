@@ -24,7 +24,6 @@ from vswitchctl.pipeline.datapath_text import (
 )
 
 _ETHERTYPE_KEYWORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
-_SIDES = ("src", "dst")
 
 
 class LiveFilter:
@@ -70,11 +69,12 @@ class LiveFilter:
         words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
         if self._source is not None and self._can_filter_by_port:
             place = (self._source.bridge, self._source.port)
-            words += [
-                f"in_port={port}" for (datapath, port), (bridge, _, number) in ports.items()
-                if datapath == kind and (bridge, number) == place
-            ]  # fmt: skip
-        return ",".join([*words, *self._address_matches()] if large else words)
+            for (datapath, port), (bridge, _, number) in ports.items():
+                if datapath == kind and (bridge, number) == place:
+                    words.append(f"in_port={port}")
+        if large:
+            words += self._address_matches()
+        return ",".join(words)
 
     def _exact_value(self, field: f.Field) -> int | None:
         """Return the exact value that the query requires for a field, or None if there is no such value."""
@@ -86,18 +86,14 @@ class LiveFilter:
 
         The list is empty unless the query has both addresses.
         """
-        ipv4_addresses = self._exact_value(f.IPV4_SRC), self._exact_value(f.IPV4_DST)
-        ipv6_addresses = self._exact_value(f.IPV6_SRC), self._exact_value(f.IPV6_DST)
-        if None not in ipv4_addresses:
-            return [
-                f"nw_{side}={IPv4Address(peer or 0)}"
-                for side, peer in zip(_SIDES, ipv4_addresses, strict=True)
-            ]
-        if None not in ipv6_addresses:
-            return [
-                f"ipv6_{side}={IPv6Address(peer or 0)}"
-                for side, peer in zip(_SIDES, ipv6_addresses, strict=True)
-            ]
+        source = self._exact_value(f.IPV4_SRC)
+        destination = self._exact_value(f.IPV4_DST)
+        if source is not None and destination is not None:
+            return [f"nw_src={IPv4Address(source)}", f"nw_dst={IPv4Address(destination)}"]
+        source = self._exact_value(f.IPV6_SRC)
+        destination = self._exact_value(f.IPV6_DST)
+        if source is not None and destination is not None:
+            return [f"ipv6_src={IPv6Address(source)}", f"ipv6_dst={IPv6Address(destination)}"]
         return []
 
     def fits(self, packet: Headers, entered: Sender) -> bool:
@@ -172,12 +168,17 @@ def _keeps_in_port(names: HostNames, source: Sender) -> bool:
     """
     topology = source.topology
     for owner, link in names.links.items():
-        if owner.topology == topology.name and not set(link.ends) - topology.nodes.keys():
+        if owner.topology == topology.name and _joins_nodes(topology, link):
             kinds = {spec.type for spec in names.ports.values() if spec.owner == owner}
             joins_bridges = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
             if joins_bridges and kinds != {"patch"} and not _is_leaf(topology, link):
                 return False
     return True
+
+
+def _joins_nodes(topology: Topology, link: Link) -> bool:
+    """Check whether both ends of a link are whole nodes, such as bridges, instead of interfaces."""
+    return all(end in topology.nodes for end in link.ends)
 
 
 def _is_leaf(topology: Topology, link: Link) -> bool:
@@ -191,6 +192,6 @@ def _is_leaf(topology: Topology, link: Link) -> bool:
     bridge_links = [
         other_link
         for other_link in topology.links
-        if linux[0] in other_link.ends and not set(other_link.ends) - topology.nodes.keys()
+        if linux[0] in other_link.ends and _joins_nodes(topology, other_link)
     ]
     return len(bridge_links) == 1

@@ -15,7 +15,7 @@ from vswitchctl.cluster.api_errors import error_from_problem, error_from_respons
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.document.placement import is_switch, placement
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
@@ -28,22 +28,29 @@ IDLE_INTERVAL: Final = 1.0
 Batches = Iterator[tuple[DroppedPacket, ...]]
 
 
+def _nodes_of_query(intent: Intent, query: LiveQuery) -> list[tuple[Stored, str]]:
+    nodes = []
+    for text in (query.source, query.to):
+        if text:
+            nodes += named_nodes(intent, text)
+    return nodes
+
+
 def hosts_of_endpoints(intent: Intent, query: LiveQuery) -> list[str]:
     """Return the hosts of the source and of the destination that a query names."""
-    nodes = [node for text in (query.source, query.to) if text for node in named_nodes(intent, text)]
+    nodes = _nodes_of_query(intent, query)
     places = [placement(stored.topology).get(node) or stored.home for stored, node in nodes]
     return [place for place in places if place and not is_switch(place)]
 
 
 def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> list[str]:
     """Return the hosts that a live trace must watch, with the source and destination hosts first."""
-    named_topologies = [
-        stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)
-    ]
-    topology_hosts = sorted({host for stored in named_topologies or intent.values() for host in stored.hosts})
-    return [
-        host for host in dict.fromkeys([*hosts_of_endpoints(intent, query), *topology_hosts]) if host in known
-    ]
+    named_topologies = [stored for stored, _ in _nodes_of_query(intent, query)]
+    topology_hosts: set[str] = set()
+    for stored in named_topologies or intent.values():
+        topology_hosts.update(stored.hosts)
+    hosts = dict.fromkeys([*hosts_of_endpoints(intent, query), *sorted(topology_hosts)])
+    return [host for host in hosts if host in known]
 
 
 def remote_batches(host: str, response: httpx.Response) -> Batches:

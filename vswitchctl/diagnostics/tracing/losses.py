@@ -154,18 +154,22 @@ class Losses:
         for step in reversed(self._walk.way_to(exit_.step)):
             cause = self._owner(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
             if cause is not None:
-                section, name = split_entity(cause[0].entity)
+                owner, rule = cause
+                section, name = split_entity(owner.entity)
                 router = self._source.topology.routers.get(name) if section == "routers" else None
-                if router is not None and 0 < cause[1] <= min(len(router.routes), FLOATING_RULE):
-                    return router.routes[cause[1] - 1].via
+                if router is not None and 0 < rule <= min(len(router.routes), FLOATING_RULE):
+                    return router.routes[rule - 1].via
                 break
         return exit_.destination
 
     def _at_nat(self, step: int) -> Iterator[Loss]:
         cause = self._owner(step)
-        if cause is None or cause[1] != SOURCE_RULE:
+        if cause is None:
             return
-        router = Section.ROUTERS.name_of(cause[0].entity)
+        owner, rule = cause
+        if rule != SOURCE_RULE:
+            return
+        router = Section.ROUTERS.name_of(owner.entity)
         blocks = self._faults(self._walk.steps[step].bridge).at_nat
         router_blocks = (
             block for block in blocks if block.blockage.nat_router == router and not block.blockage.forward
@@ -177,7 +181,9 @@ class Losses:
         """Yield a loss if a port forward selects a failed target, as it does if all targets have failed."""
         cause = self._owner(step)
         faults = self._faults(self._walk.steps[step].bridge)
-        for fault, blockage in faults.failed_targets(*cause) if cause else ():
+        if cause is None:
+            return
+        for fault, blockage in faults.failed_targets(*cause):
             if blockage.target in (address, f"{address}:{port}"):
                 yield Loss(fault, step, f"or answered with an error at {address}:{port}")
 

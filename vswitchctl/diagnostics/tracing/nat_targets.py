@@ -33,13 +33,13 @@ def find_traced_target(
 
     def ask_switch(targets: Sequence[Target]) -> Target:
         packet = first_packet(request, headers, source, None)
-        walk = Walker(hosts.appctl, hosts.names, packet, {}, cross=cross).from_port(
-            source.bridge, source.port
-        )
+        walker = Walker(hosts.appctl, hosts.names, packet, {}, cross=cross)
+        walk = walker.from_port(source.bridge, source.port)
         addresses = {translation.after[0] for translation in walk.translations if translation.side == "dst"}
-        return next(
-            (target for target in targets if str(IPv4Address(target.address)) in addresses), targets[0]
-        )
+        for target in targets:
+            if str(IPv4Address(target.address)) in addresses:
+                return target
+        return targets[0]
 
     protocol, port = protocol_and_port(request, headers)
     nat_target = find_nat_target(source.topology, address, protocol, port, ask_switch)

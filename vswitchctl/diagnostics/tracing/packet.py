@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import Literal
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
-from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, PORT_PROTOCOLS
+from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, PORT_PROTOCOLS, Connection
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
@@ -77,11 +77,7 @@ class Packet:
 
     def turned(self, source: Sender, to_mac: str) -> Packet:
         """Build the reply to this packet, with sender `source` and destination MAC address `to_mac`."""
-        swap = {"src": "dst", "dst": "src"}
-        fields = {
-            f"{name[:-3]}{swap[name[-3:]]}" if name[-4:] in ("_src", "_dst") else name: value
-            for name, value in self.fields.items()
-        }
+        fields = {_opposite_field(name): value for name, value in self.fields.items()}
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
         fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
         # Remove the VLAN tag from the reply, because the replying endpoint may use a different VLAN.
@@ -104,12 +100,12 @@ class Packet:
         For an ICMP error, conntrack looks up the original packet that the error contains.
         """
         fields = self.fields
-        return ("icmp" in fields and fields.get("icmp_type") in ("3", "4", "5", "11", "12")) or (
-            "icmp6" in fields and fields.get("icmpv6_type") in ("1", "2", "3", "4")
-        )
+        if "icmp" in fields and fields.get("icmp_type") in ("3", "4", "5", "11", "12"):
+            return True
+        return "icmp6" in fields and fields.get("icmpv6_type") in ("1", "2", "3", "4")
 
     @property
-    def connection(self) -> tuple[str, str, str, str, str] | None:
+    def connection(self) -> Connection | None:
         """Return the packet's 5-tuple, or None if the packet is not TCP, UDP, SCTP or ICMP.
 
         The tuple contains the protocol number, the addresses and the ports. For ICMP, the type and the code
@@ -120,11 +116,24 @@ class Packet:
         if protocol is None:
             return None
         word = PORT_PROTOCOLS.get(protocol)
-        ports = [fields.get(f"{word}_{side}", "0") for side in ("src", "dst")] if word else ["0", "0"]
         if word is None:
-            ports = [fields.get(f"{ICMP_PROTOCOLS[protocol]}_{part}", "0") for part in ("type", "code")]
+            first = fields.get(f"{ICMP_PROTOCOLS[protocol]}_type", "0")
+            second = fields.get(f"{ICMP_PROTOCOLS[protocol]}_code", "0")
+        else:
+            first = fields.get(f"{word}_src", "0")
+            second = fields.get(f"{word}_dst", "0")
         source = fields.get("nw_src") or fields.get("ipv6_src", "")
-        return protocol, source, fields.get("nw_dst") or fields.get("ipv6_dst", ""), ports[0], ports[1]
+        destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+        return protocol, source, destination, first, second
+
+
+def _opposite_field(name: str) -> str:
+    """Return 'nw_dst' for 'nw_src', and so on. A field without a direction is its own opposite."""
+    if name.endswith("_src"):
+        return name.removesuffix("_src") + "_dst"
+    if name.endswith("_dst"):
+        return name.removesuffix("_dst") + "_src"
+    return name
 
 
 _PROTOCOL_NUMBERS = {
@@ -141,11 +150,10 @@ def group_mac(source: Sender, address: str) -> str:
     group = ip_address(address)
     # RFC 1112 section 6.4 and RFC 2464 section 7 map multicast IP addresses to MAC addresses.
     if group.is_multicast:
-        mac = (
-            0x01005E << 24 | int(group) & 0x7FFFFF
-            if group.version == 4
-            else 0x3333 << 32 | int(group) & 0xFFFFFFFF
-        )
+        if group.version == 4:
+            mac = (0x01005E << 24) | (int(group) & 0x7FFFFF)
+        else:
+            mac = (0x3333 << 32) | (int(group) & 0xFFFFFFFF)
         return mac.to_bytes(6).hex(":")
     subnets = (ip_network("0.0.0.0/0"), *(ip_interface(own).network for own in source.own))
     with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
@@ -164,8 +172,17 @@ def exits_to_undeclared(source: Sender) -> frozenset[str]:
 
 def next_mac(source: Sender, address: str, to: Sender | None) -> str:
     """Return the destination MAC address that `source` uses for an IP address."""
-    well_known = "" if to is not None else group_mac(source, address) or _service_mac(source, address)
-    return well_known or (_link_local_mac if _is_link_local(address) else _neighbour_mac)(source, address, to)
+    if to is None:
+        well_known = group_mac(source, address) or _service_mac(source, address)
+        if well_known:
+            return well_known
+    if _is_link_local(address):
+        return _link_local_mac(source, address, to)
+    return _neighbour_mac(source, address, to)
+
+
+def _is_in_own_subnet(endpoint: Sender, address: str) -> bool:
+    return any(ip_address(address) in ip_interface(own).network for own in endpoint.own)
 
 
 def _service_mac(source: Sender, address: str) -> str:
@@ -185,9 +202,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     translated = address and outer_owner(topology, address) is not None
     if translated and network in group_routers_by_outside_network(topology):
         return topology.gateway_mac(network)
-    local = address and any(
-        ip_address(address) in ip_interface(own_address).network for own_address in source.own
-    )
+    local = address and _is_in_own_subnet(source, address)
     gateway = network in router_of(topology) and address in topology.networks[network].gateway
     if to is None and local and not gateway:
         holders = possible_holders(topology, network, address)
@@ -249,9 +264,7 @@ def reply_destination_mac(to: Sender, address: str, source: Sender, request: Pac
     """
     if source.is_end:
         return next_mac(to, address, source)
-    if address and not (
-        _is_link_local(address) or any(ip_address(address) in ip_interface(own).network for own in to.own)
-    ):
+    if address and not _is_link_local(address) and not _is_in_own_subnet(to, address):
         return next_mac(to, address, None)
     # Within one subnet, a reply goes directly to the MAC address that sent the request.
     return request.fields.get("dl_src", OUTSIDE_MAC)
@@ -346,8 +359,14 @@ def _choose_addresses(
             continue
         sources = [headers[f"{kind}_src"]] if f"{kind}_src" in headers else source.addresses(version)
         destination = address_of(request.to)
-        peers = [destination] if destination else to.addresses(version) if to is not None else []
-        peers = [headers[f"{kind}_dst"]] if f"{kind}_dst" in headers else peers
+        if f"{kind}_dst" in headers:
+            peers = [headers[f"{kind}_dst"]]
+        elif destination:
+            peers = [destination]
+        elif to is not None:
+            peers = to.addresses(version)
+        else:
+            peers = []
         peers = [text for text in peers if ip_address(text).version == version]
         if peers and _is_link_local(peers[0]) and "ipv6_src" not in headers and source.is_end:
             sources = [link_local_address(source.mac)]
@@ -426,26 +445,28 @@ def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) ->
     `translated` is true if the packet is addressed to an external NAT address.
     """
     node = source.topology.nodes.get(source.end)
-    outer = (
-        group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
-        if isinstance(node, Uplink)
-        else ()
-    )
-    if isinstance(node, Uplink) and translated and outer:
-        return {"dl_vlan": str(node.trunk[min(outer)])}
-    if isinstance(node, Uplink) and to is not None and to.network in node.trunk:
-        return {"dl_vlan": str(node.trunk[to.network])}
-    if isinstance(node, Uplink) and node.network is None:
-        if len(node.trunk) != 1:
-            tags = ", ".join(f"{tag} ({network})" for network, tag in node.trunk.items())
-            raise UserError(
-                f"the packet needs a VLAN tag to enter through uplink {source.end}",
-                f"set dl_vlan in --packet to one of these tags: {tags}",
-            )
-        return {"dl_vlan": str(next(iter(node.trunk.values())))}
+    if isinstance(node, Uplink):
+        outer = group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
+        if translated and outer:
+            return {"dl_vlan": str(node.trunk[min(outer)])}
+        if to is not None and to.network in node.trunk:
+            return {"dl_vlan": str(node.trunk[to.network])}
+        if node.network is None:
+            return {"dl_vlan": str(_only_tag(source.end, node))}
     if to is not None and Section.LINKS.has(source.entity):
         return {"dl_vlan": str(to.stored.tags[to.network])}
     return {}
+
+
+def _only_tag(name: str, uplink: Uplink) -> int:
+    """Return the VLAN tag of an uplink that carries one VLAN. Raise UserError for any other uplink."""
+    if len(uplink.trunk) != 1:
+        tags = ", ".join(f"{tag} ({network})" for network, tag in uplink.trunk.items())
+        raise UserError(
+            f"the packet needs a VLAN tag to enter through uplink {name}",
+            f"set dl_vlan in --packet to one of these tags: {tags}",
+        )
+    return next(iter(uplink.trunk.values()))
 
 
 def _entry_mac(source: Sender, to: Sender | None) -> str:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -94,14 +94,14 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
 
     The result has the reply's ct_state and ct_mark for each conntrack zone that tracks the connection.
     """
-    return {
-        lookup.zone: (
-            ESTABLISHED if lookup.state == REPLY else REPLY,
-            0 if lookup.zone in walk.commits else lookup.mark,
-        )
-        for lookup in walk.asked
-        if lookup.zone in walk.commits or lookup.state in (ESTABLISHED, REPLY)
-    }
+    states = {}
+    for lookup in walk.asked:
+        is_committed = lookup.zone in walk.commits
+        if is_committed or lookup.state in (ESTABLISHED, REPLY):
+            state = ESTABLISHED if lookup.state == REPLY else REPLY
+            mark = 0 if is_committed else lookup.mark
+            states[lookup.zone] = state, mark
+    return states
 
 
 class TraceCutOff(UserError):
@@ -164,7 +164,8 @@ class Walker:
         try:
             command = next(steps)
             while True:
-                command = steps.send(self._appctl(command[1], *command))
+                traced_bridge = command[1]
+                command = steps.send(self._appctl(traced_bridge, *command))
         except StopIteration as end:
             walk: Walk = end.value
             return walk
@@ -183,7 +184,8 @@ class Walker:
             traces += 1
             todo = self._pending.popleft()
             self._reject_remote_switch(todo.bridge)
-            self._process_trace(todo, (yield _build_trace_command(todo)))
+            text = yield _build_trace_command(todo)
+            self._process_trace(todo, text)
         self._walk.is_cut_off = bool(self._pending)
         if self._untranslated is not None:
             self._walk.arrive(*self._untranslated)
@@ -223,17 +225,22 @@ class Walker:
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
             self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
         continues = [self._follow_output(output, traced, offset) for output in traced.outputs]
-        if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
-            continues.append(self._to_unresolved_next_hop(traced))
-        if traced.steps and (traced.steps[-1].bridge, traced.steps[-1].table) == (
-            todo.bridge,
-            FLOATING_KNOWN.id,
-        ):
-            continues.append(self._to_possible_holders(traced))
+        continues.append(self._follow_unresolved(traced, todo.bridge))
         if traced.mirror_port:
             self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
         if not traced.forks and not any(continues) and traced.steps:
             self._walk.ends.append(offset + len(traced.steps) - 1)
+
+    def _follow_unresolved(self, traced: Traced, bridge: str) -> bool:
+        """Continue a trace that ended only for lack of a MAC address. Return False for any other trace."""
+        if not traced.steps:
+            return False
+        last_step = traced.steps[-1]
+        if last_step.table == NEXT_HOP_KNOWN.id:
+            return self._to_unresolved_next_hop(traced)
+        if last_step.table == FLOATING_KNOWN.id and last_step.bridge == bridge:
+            return self._to_possible_holders(traced)
+        return False
 
     def _to_unresolved_next_hop(self, traced: Traced) -> bool:
         """Record that the packet leaves through the uplink, although the next hop's MAC is unknown.
@@ -279,18 +286,19 @@ class Walker:
         fields = headers(traced.final, registers=True)
         port = re.search(r"in_port=(\d+)", traced.final)
         bits = int(fields.get(TOO_LARGE.field.name, "0"), 0)
-        large = self._packet.size + ETHERNET > measured.longest
-        fields |= {
-            "in_port": port[1] if port else "0",
-            TOO_LARGE.field.name: hex(bits | TOO_LARGE.mask if large else bits & ~TOO_LARGE.mask),
-        }
+        if self._packet.size + ETHERNET > measured.longest:
+            bits |= TOO_LARGE.mask
+        else:
+            bits &= ~TOO_LARGE.mask
+        fields |= {"in_port": port[1] if port else "0", TOO_LARGE.field.name: hex(bits)}
         self._pending.append(_PendingTrace(bridge, flow_text(fields), measured.table, offset + measured.step))
 
     def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
         """Append steps to the traced path. `after` is the index of the step that precedes them."""
         for number, step in enumerate(steps):
             # Another program's bridge is reached only as the underlay, or by an output that is noted itself.
-            if step.bridge in self._names.bridges and (action := find_unknown_action(step)):
+            action = find_unknown_action(step) if step.bridge in self._names.bridges else None
+            if action:
                 self._walk.unfollowed[len(self._walk.steps)] = action
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
@@ -343,20 +351,25 @@ class Walker:
         translators = lans.translators(uplink, output.vid, fields)
         if translators:
             self._untranslated = uplink, exit_, fields
-        for bridge, peer_uplink in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
+        receivers: Iterable[tuple[str, str]] = translators
+        if not translators and mac:
+            receivers = lans.beyond(uplink, output.vid, mac)
+        for bridge, peer_uplink in receivers:
             self._names = self._cross(bridge)
             has_receiver = True
-            uplink_ports = (
-                port for port, end in self._names.behind.items() if port[0] == bridge and end == peer_uplink
-            )
-            for _, port in uplink_ports:
+            for (port_bridge, port), end in self._names.behind.items():
+                if port_bridge != bridge or end != peer_uplink:
+                    continue
                 tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
                 flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
                 crossing = Crossing(exit_, bridge, port)
                 self._pending.append(
                     _PendingTrace(bridge, flow, None, exit_.step, crossing, bool(translators))
                 )
-        return has_receiver and not int(mac[:2], 16) & 1
+        if not has_receiver:
+            return False
+        is_multicast = int(mac[:2], 16) & 1
+        return not is_multicast
 
     def _across(self, output: Output, end: str) -> int | None:
         """Return the number of the port at which the packet enters the next bridge.
@@ -396,7 +409,8 @@ class Walker:
                     self._packet, fields=apply_translation(self._packet.fields, translation)
                 )
                 tracked["ct_state"] += f"|{translation.side[0]}nat"
-        if lookup.state != UNTRACKED and (connection := self._packet.connection) is not None:
+        connection = self._packet.connection
+        if lookup.state != UNTRACKED and connection is not None:
             tracked |= original_fields(connection, self._told, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
         self._pending.append(_PendingTrace(fork.bridge, flow, fork.table, offset + fork.step))

@@ -42,6 +42,14 @@ class Block(NamedTuple):
     blockage: Blockage
 
 
+def _find_stopped(faults: Iterable[HealthView]) -> HealthView | None:
+    """Return the first fault that says that the host or its Open vSwitch is down."""
+    for fault in faults:
+        if (fault.kind == "host" or fault.is_about_open_vswitch) and fault.health is Health.DOWN:
+            return fault
+    return None
+
+
 class HostFaults:
     """The faults of one host, grouped by what they block: a switch port, a next hop or NAT."""
 
@@ -51,14 +59,7 @@ class HostFaults:
         causes = {view.cause for view in faults}
         faults.sort(key=lambda view: not causes.isdisjoint(view.explained_by))
         self.all = faults
-        self.stopped = next(
-            (
-                view
-                for view in faults
-                if (view.kind == "host" or view.is_about_open_vswitch) and view.health is Health.DOWN
-            ),
-            None,
-        )
+        self.stopped = _find_stopped(faults)
         self.at_port = defaultdict[tuple[str, str], list[Block]](list)
         self.at_next_hop: list[Block] = []
         self.at_nat: list[Block] = []
@@ -111,8 +112,10 @@ class SiteFaults:
 
     def of_topology(self, topology: str) -> list[HealthView]:
         """Return the cached faults of a topology, without querying any more hosts."""
-        hosts = (self._faults[host] for host in sorted(self._faults))
-        return [fault for host in hosts for fault in host.all if fault.topology == topology]
+        faults = []
+        for host in sorted(self._faults):
+            faults += [fault for fault in self._faults[host].all if fault.topology == topology]
+        return faults
 
     def read_all(self, hosts: Iterable[str]) -> None:
         """Read the faults of the given hosts concurrently."""

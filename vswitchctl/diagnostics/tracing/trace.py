@@ -98,11 +98,11 @@ class TraceService:
             self._flows.names(), owners, self._appctl, self._peers, self._read_all_topologies, faults
         )
         headers = parse_headers(request.packet)
-        hosts.read_faults(*(text for text in (request.source, request.to) if text and not address_of(text)))
+        named_ends = [text for text in (request.source, request.to) if text and not address_of(text)]
+        hosts.read_faults(*named_ends)
         hosts.meet(request.source)
-        source = with_vlan_network(
-            find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers
-        )
+        entry = find_entry(hosts.names, request.source, headers.pop("in_port", ""))
+        source = with_vlan_network(entry, headers)
         _check_source_mtu(source, request.size)
         request = with_forwarded_destination(request, headers, source, self._loop.host)
         address = resolve_destination(self._loop, hosts, source, request.to, request.version)
@@ -113,11 +113,13 @@ class TraceService:
         return view.model_copy(update={"sentence": f"{name} resolves to {address}; {view.sentence}"})
 
     def _trace_from(self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> TraceView:
-        for service in _services() if source.is_end else ():
-            request, headers = service.complete_request(request, headers, source.mac)
+        if source.is_end:
+            for service in _services():
+                request, headers = service.complete_request(request, headers, source.mac)
         to = _find_destination(hosts, source, request, headers)
         holders = _find_virtual_ip_holders(hosts, source, request.to)
-        to = None if holders else to
+        if holders:
+            to = None
         packet = first_packet(request, headers, source, to)
         if request.to is not None and to is not None and source.via and source.via == to.via:
             return add_firewall_warning(
@@ -129,7 +131,7 @@ class TraceService:
         is_group = bool(group_mac(source, address_of(request.to)))
         if is_group:
             goal = Destination(frozenset(), anything=True)
-        name = request.to or "" if to is None else to.end
+        name = (request.to or "") if to is None else to.end
         forth, walk = _trace_direction(
             hosts, packet, source, name, goal, told=_parse_given_connection(request, packet)
         )
@@ -206,13 +208,11 @@ def _trace_service_reply(
     if not served or not packet.has_answer:
         return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
     end = service.endpoint(source.network)
-    bridge, port = walk.exits[end][0][:2]
-    server = Sender(
-        source.stored, end, bridge, port, entity=Section.NETWORKS.id(source.network), inside=source.network
-    )
-    fields = packet.turned(source, "").fields | service.reply_addresses(
-        source.topology, source.network, packet.fields
-    )
+    exit_ = walk.exits[end][0]
+    entity = Section.NETWORKS.id(source.network)
+    server = Sender(source.stored, end, exit_.bridge, exit_.port, entity=entity, inside=source.network)
+    fields = packet.turned(source, "").fields
+    fields |= service.reply_addresses(source.topology, source.network, packet.fields)
     reply, _ = _trace_direction(hosts, Packet(fields), server, source.end, _build_goal(server, source), walk)
     return _with_reply(source, to, forth, reply)
 
@@ -250,7 +250,9 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
     if walk.translations:
         packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
     connection = packet.connection
-    address = connection[1] if connection is not None else ""
+    address = ""
+    if connection is not None:
+        _, address, _, _, _ = connection
     answer = packet.turned(to, reply_destination_mac(to, address, source, packet))
     return _trace_direction(hosts, answer, to, source.end, _build_goal(to, source), walk)[0]
 
@@ -277,7 +279,8 @@ def _trace_direction(
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
-    zone_states, translations = (reply_states(answered), answered.translations) if answered else ({}, ())
+    zone_states = reply_states(answered) if answered else {}
+    translations = answered.translations if answered else ()
     walker = Walker(hosts.appctl, hosts.names, packet, zone_states, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
     if walk.is_cut_off and walk.reached.keys().isdisjoint(goal.wanted):
@@ -285,11 +288,8 @@ def _trace_direction(
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
-    has_entered = (walk.translations or not source.network) and any(
-        step.table == ACL_TO.id for step in walk.steps
-    )
-    if has_entered or any(translation.side == "dst" for translation in walk.translations):
-        goal = goal._replace(apart="")  # NAT or a trunk has led the packet into the destination's network.
+    if _has_changed_network(walk, source):
+        goal = goal._replace(apart="")
     losses = Losses(hosts, source, walk, packet.size, packet.ip_version, packet.dhcp_client)
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
@@ -323,6 +323,15 @@ def _trace_direction(
     return way, walk
 
 
+def _has_changed_network(walk: Walk, source: Sender) -> bool:
+    """Check whether NAT or a trunk has led the packet into the destination's network."""
+    if any(translation.side == "dst" for translation in walk.translations):
+        return True
+    if source.network and not walk.translations:
+        return False
+    return any(step.table == ACL_TO.id for step in walk.steps)
+
+
 def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
     """Decide where a packet must arrive to count as delivered, given only its destination IP.
 
@@ -335,7 +344,8 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     if end:
         return Destination(frozenset({end})), end
     routed = any(step.table == ROUTE.id for step in walk.steps)
-    next_hops = walk.reached.keys() & source.topology.endpoints().keys() - {source.end}
+    other_endpoints = source.topology.endpoints().keys() - {source.end}
+    next_hops = walk.reached.keys() & other_endpoints
     flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
     if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
         return Destination(frozenset(next_hops)), f"{address} through {' or '.join(sorted(next_hops))}"
@@ -344,7 +354,9 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
 
 def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
     """Return the endpoint with IP address `address` if the packet reached it through NAT, or ''."""
-    for end in walk.reached if walk.translations else ():
+    if not walk.translations:
+        return ""
+    for end in walk.reached:
         interface = source.topology.interface(end)
         if interface is not None and address in _addresses(interface.ip, 4):
             return end
@@ -365,7 +377,7 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
 
     Return None if none of them is set. Raise UserError if they are invalid or conflict with each other.
     """
-    if bool(request.ct_state) + bool(request.established) > 1:
+    if request.ct_state and request.established:
         raise UserError(
             "--established and --ct-state both set the conntrack state", "use only one of the two options"
         )
@@ -383,13 +395,11 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
                     "tcp,ip_src=10.1.0.21,ip_dst=10.1.0.11,tcp_src=40000,tcp_dst=80"
                 ),
             )
-    state = (
-        normalise_ct_state(request.ct_state)
-        if request.ct_state
-        else ESTABLISHED
-        if request.established
-        else ""
-    )
+    state = ""
+    if request.ct_state:
+        state = normalise_ct_state(request.ct_state)
+    elif request.established:
+        state = ESTABLISHED
     if not state and opened is None:
         return None
     return GivenConnection(state, opened, packet.is_error)
@@ -453,10 +463,12 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
     Linux bridge is represented by that bridge.
     """
     address = address_of(text)
+    if not address:
+        return frozenset()
     topology = source.topology
     routers = router_of(topology)
     holders = set[str]()
-    for network in routers if address else ():
+    for network in routers:
         if network != source.network and routers[network] == routers.get(source.network):
             for end in possible_holders(topology, network, address):
                 receiver = end
@@ -482,13 +494,13 @@ def _build_goal(source: Sender, to: Sender | None) -> Destination:
     if to is not None:
         same_network = (to.topology.name, to.network) == (source.topology.name, source.network)
         routers = router_of(source.topology)
-        same_router = to.topology.name == source.topology.name and source.network in routers
-        same_router = same_router and routers[source.network] == routers.get(to.network)
-        return Destination(
-            frozenset({to.via or to.end}),
-            True,
-            "" if same_network or same_router else f"network {to.network}",
+        same_router = (
+            to.topology.name == source.topology.name
+            and source.network in routers
+            and routers[source.network] == routers.get(to.network)
         )
+        apart = "" if same_network or same_router else f"network {to.network}"
+        return Destination(frozenset({to.via or to.end}), end=True, apart=apart)
     nodes = source.topology.nodes
     uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}

@@ -41,8 +41,10 @@ class Translation(NamedTuple):
     @property
     def addresses(self) -> tuple[str, str]:
         """Return the address before and after NAT, each as 'IP:PORT' if NAT changes the port."""
-        if self.before[1] == self.after[1]:
-            return self.before[0], self.after[0]
+        old_address, old_port = self.before
+        new_address, new_port = self.after
+        if old_port == new_port:
+            return old_address, new_address
         return _format_address(*self.before), _format_address(*self.after)
 
     @property
@@ -57,8 +59,11 @@ def _format_address(address: str, port: str) -> str:
 
 
 def _address_and_port(fields: dict[str, str], side: str) -> tuple[str, str]:
-    port = next((fields[name] for kind in PROTOCOLS_WITH_PORTS if (name := f"{kind}_{side}") in fields), "")
-    return fields.get(f"nw_{side}", ""), port
+    address = fields.get(f"nw_{side}", "")
+    for protocol in PROTOCOLS_WITH_PORTS:
+        if f"{protocol}_{side}" in fields:
+            return address, fields[f"{protocol}_{side}"]
+    return address, ""
 
 
 def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) -> Translation | None:
@@ -94,20 +99,20 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
     """
     if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in PROTOCOLS_WITH_PORTS):
         return None
-    sides = {side: ends for side, *ends in _SIDE.findall(line)}
+    ends_by_direction = {}
+    for direction, sender, receiver, sender_port, receiver_port in _SIDE.findall(line):
+        ends_by_direction[direction] = (sender, sender_port), (receiver, receiver_port)
     source = _address_and_port(fields, "src")
     destination = _address_and_port(fields, "dst")
     for direction, opposite in (("orig", "reply"), ("reply", "orig")):
-        if direction in sides and opposite in sides:
-            forward = sides[direction]
-            reverse = sides[opposite]
-            if ((forward[0], forward[2]), (forward[1], forward[3])) == (source, destination):
-                for side, before, after in (
-                    ("src", source, (reverse[1], reverse[3])),
-                    ("dst", destination, (reverse[0], reverse[2])),
-                ):
-                    if before != after:
-                        return Translation(zone, side, before, after)
+        if ends_by_direction.get(direction) != (source, destination) or opposite not in ends_by_direction:
+            continue
+        # A packet in the opposite direction has the translated addresses, with their roles swapped.
+        new_destination, new_source = ends_by_direction[opposite]
+        if new_source != source:
+            return Translation(zone, "src", source, new_source)
+        if new_destination != destination:
+            return Translation(zone, "dst", destination, new_destination)
     return None
 
 

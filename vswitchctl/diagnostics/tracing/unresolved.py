@@ -17,9 +17,11 @@ def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
     """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
     words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
     packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
+    if any(packed):
+        return str(ip_address(packed))
     # Use the packet's destination address if the trace shows no next hop.
     # A virtual IP is copied into the next-hop register, and `ofproto/trace` does not show copied values.
-    return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
+    return fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
 def is_unresolved_neighbour(walk: Walk, step: int) -> bool:

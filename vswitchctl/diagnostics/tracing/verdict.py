@@ -59,6 +59,7 @@ class Judge(FlowOrigins):
         cause = self.owner(step)
         action_description = action_words(",".join(step.actions), names)
         match = "nothing matched" if step.priority is None else match_words(step.match, names)
+        owner, rule = cause or (None, 0)
         return Hop(
             bridge=step.bridge,
             table=table_word(step.table),
@@ -67,9 +68,9 @@ class Judge(FlowOrigins):
             actions=step.actions,
             words=f"{match} → {action_description}",
             cookie=f"0x{step.cookie:016x}" if step.cookie else "",
-            entity=cause[0].text if cause else "",
-            rule=cookies.shown_rule(*cause) if cause else 0,
-            source=self.names.source(*cause) if cause else None,
+            entity=owner.text if owner else "",
+            rule=cookies.shown_rule(owner, rule) if owner else 0,
+            source=self.names.source(owner, rule) if owner else None,
         )
 
     def judge(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
@@ -131,14 +132,19 @@ class Judge(FlowOrigins):
 
         If both a fault and a flow would drop the packet, report whichever comes first on the path.
         """
-        lost = {end: end_loss for end in walk.reached if (end_loss := losses.before_end(end))}
+        lost = {}
+        for end in walk.reached:
+            end_loss = losses.before_end(end)
+            if end_loss is not None:
+                lost[end] = end_loss
         arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
         decision = self.judge(arrived, packet, source, to, goal)
         if decision.verdict in ("delivered", "answered"):
             return decision
         by_flows = self.judge(walk, packet, source, to, goal)
         if by_flows.verdict in ("delivered", "answered"):
-            loss: Loss | None = lost[min(lost.keys() & goal.wanted or lost)]
+            wanted_but_lost = lost.keys() & goal.wanted
+            loss: Loss | None = lost[min(wanted_but_lost or lost)]
         else:
             loss = losses.before_step(-1 if by_flows.decided is None else by_flows.decided)
         return by_flows if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
@@ -155,7 +161,8 @@ class Judge(FlowOrigins):
         if denials:
             return Decision("delivered", with_unresolved("; ".join([sentence, *denials]), walk), None)
         number = find_allowing_step(self, walk, step)
-        if number is not None and (cause := self.owner(walk.steps[number])):
+        cause = None if number is None else self.owner(walk.steps[number])
+        if cause:
             sentence = f"{sentence}, allowed by {self.rule_words(*cause)}"
             return Decision("delivered", with_unresolved(sentence, walk), number)
         return Decision("delivered", with_unresolved(sentence, walk), None)
@@ -167,13 +174,16 @@ class Judge(FlowOrigins):
         drop = Drop(self, walk, last, packet, source)
         if is_foreign(step):
             return drop.with_reason("a flow that vswitchctl did not install drops the packet")
-        if cookies.is_blocked(step.cookie) and (cause := self.owner(step)):
+        cause = self.owner(step) if cookies.is_blocked(step.cookie) else None
+        if cause:
+            owner, _ = cause
             return drop.with_reason(
-                f"{cause[0].label} is blocked, because its conntrack zone still "
+                f"{owner.label} is blocked, because its conntrack zone still "
                 "belongs to another interface or router. To see the remedy, run: vswitchctl status"
             )
         for hooks in load_hooks(TraceHooks).values():
-            if step.table in hooks.drops and (decision := hooks.drops[step.table](drop)):
+            decision = hooks.drops[step.table](drop) if step.table in hooks.drops else None
+            if decision:
                 return decision
         return drop.with_reason(self._drop_reason(walk, last, packet, source))
 

@@ -27,7 +27,8 @@ def unknown_vm(intent: Intent, text: str) -> NotFound | None:
 
     Return None if the network itself does not exist.
     """
-    *topology, network, domain_name = text.split("/") if "/" in text else ("", "")
+    parts = text.split("/") if "/" in text else ["", ""]
+    *topology, network, domain_name = parts
     if not topology and network in intent:
         return None
     with_network = [
@@ -37,10 +38,10 @@ def unknown_vm(intent: Intent, text: str) -> NotFound | None:
     ]
     if not with_network:
         return None
-    members = (
-        member for stored in with_network for member in stored.joined_nics if member.network == network
-    )
-    names = sorted({member.domain_name for member in members} - {domain_name})
+    domain_names: set[str] = set()
+    for stored in with_network:
+        domain_names.update(nic.domain_name for nic in stored.joined_nics if nic.network == network)
+    names = sorted(domain_names - {domain_name})
     remedy = (
         suggest_name(domain_name, names, "use one of these VMs:")
         or "to list the VMs, run: vswitchctl vm list"

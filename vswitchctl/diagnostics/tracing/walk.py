@@ -111,7 +111,9 @@ _ALL_BITS = "0xffffffff"
 
 def _register_value(bits: Bits, texts: Iterable[str]) -> int | None:
     for text in texts:
-        for name, value, mask in _register_uses(text) if bits.field.name in text else ():
+        if bits.field.name not in text:
+            continue
+        for name, value, mask in _register_uses(text):
             if name == bits.field.name and mask & bits.mask == bits.mask:
                 return (value & bits.mask) >> bits.offset
     return None
@@ -126,4 +128,5 @@ def _register_uses(text: str) -> Iterator[tuple[str, int, int]]:
     for value, name, first, last in _LOAD.findall(text):
         low = int(first or 0)
         high = int(last or first or 31)
-        yield name, int(value, 0) << low, (2 << high) - (1 << low)
+        mask_of_range = (2 << high) - (1 << low)
+        yield name, int(value, 0) << low, mask_of_range

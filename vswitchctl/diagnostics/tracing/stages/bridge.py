@@ -39,12 +39,12 @@ def _definition_at(context: Context, number: int) -> StageDefinition:
 
 @cache
 def _definitions_by_table() -> dict[int, StageDefinition]:
-    return {
-        table.id: definition
-        for hooks in load_hooks(TraceHooks).values()
-        for definition in hooks.stages
-        for table in definition.tables
-    }
+    definitions = {}
+    for hooks in load_hooks(TraceHooks).values():
+        for definition in hooks.stages:
+            for table in definition.tables:
+                definitions[table.id] = definition
+    return definitions
 
 
 def _foreign_flow_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:

@@ -79,8 +79,9 @@ class Context:
         `cause` identifies the responsible topology object, such as an ACL, and its rule number.
         """
         if cause is not None:
-            source = self.hosts.names.source(*cause)
-            fields |= {"entity": cause[0].text, "rule": cookies.shown_rule(*cause), "source": source}
+            owner, rule = cause
+            source = self.hosts.names.source(owner, rule)
+            fields |= {"entity": owner.text, "rule": cookies.shown_rule(owner, rule), "source": source}
         return Stage(kind=kind, text=text, host=self.host(bridge), bridge=bridge, **fields)
 
     def stage_at(

@@ -19,11 +19,10 @@ def with_hops(stages: Sequence[Stage], walk: Walk, shown_steps: Sequence[int]) -
     hops: list[list[int]] = [[] for _ in stages]
     current = 0
     for hop, step in enumerate(shown_steps):
+        next_is_empty = current + 1 < len(stages) and not stages[current + 1].hops
         if step in stage_of_step:
             current = stage_of_step[step]
-        elif (
-            walk.steps[step].table == OUTPUT.id and current + 1 < len(stages) and not stages[current + 1].hops
-        ):
+        elif walk.steps[step].table == OUTPUT.id and next_is_empty:
             current += 1
         hops[current].append(hop)
     return tuple(stage.model_copy(update={"hops": tuple(hops[index])}) for index, stage in enumerate(stages))

@@ -26,8 +26,10 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     walk = context.walk
     source = context.source
     receivers = [end for end in arrived if end not in (source.end, source.via)]
-    ends = receivers if goal.anything or decision.verdict == "elsewhere" else []
-    ends = ends or [end for end in arrived if end in goal.wanted]
+    if receivers and (goal.anything or decision.verdict == "elsewhere"):
+        ends = receivers
+    else:
+        ends = [end for end in arrived if end in goal.wanted]
     if decision.loss is not None:
         last = decision.loss.step
     elif decision.verdict == "delivered":
@@ -58,19 +60,32 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
 
 def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     source = context.source
-    node = context.topology.nodes.get(source.end)
-    network = next(filter(None, (context.network(visit[0]) for visit in visits)), source.network)
-    noun = "uplink " if isinstance(node, Uplink) else "Linux bridge " if isinstance(node, LinuxBridge) else ""
-    text = noun + describe_endpoint(source.end)
-    text += f" in network {network}" if network and text.endswith(source.end) else ""
-    text += "" if source.via else f" on {context.place(source.bridge)}"
+    networks = (context.network(visit[0]) for visit in visits)
+    network = next(filter(None, networks), source.network)
+    text = _describe_source(context)
+    if network and text.endswith(source.end):
+        text += f" in network {network}"
+    if not source.via:
+        text += f" on {context.place(source.bridge)}"
     text += f" sends {describe_packet(context.packet)}"
     tag = context.packet.fields.get("dl_vlan", "")
+    if tag:
+        text += f", in VLAN {tag}"
     vlan = int(tag) if tag.isdecimal() else None
-    yield context.stage("source", source.bridge, text + (f", in VLAN {tag}" if tag else ""), vlan=vlan)
+    yield context.stage("source", source.bridge, text, vlan=vlan)
     if source.via:
         text = f"the packet goes from Linux bridge {source.via} to {context.place(source.bridge)}"
         yield context.stage("link", source.bridge, text)
+
+
+def _describe_source(context: Context) -> str:
+    node = context.topology.nodes.get(context.source.end)
+    name = describe_endpoint(context.source.end)
+    if isinstance(node, Uplink):
+        return f"uplink {name}"
+    if isinstance(node, LinuxBridge):
+        return f"Linux bridge {name}"
+    return name
 
 
 def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
@@ -92,9 +107,9 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
     """Describe the part of a flooded packet's path that all copies of the packet share."""
     walk = context.walk
-    branches = [
-        {number for visit in visits_up_to(walk, walk.reached[end]) for number in visit} for end in ends
-    ]
+    branches: list[set[int]] = []
+    for end in ends:
+        branches.append(set().union(*visits_up_to(walk, walk.reached[end])))
     shared = visits_up_to(walk, max(set.intersection(*branches), default=-1))
     yield from _source_stages(context, visits)
     yield from _path_stages(context, shared)
@@ -152,6 +167,14 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
     )
 
 
+def _receiver_at(context: Context, step: int) -> str:
+    """Return the receiver to which a step delivers the packet, or ''."""
+    for end, exits in context.walk.exits.items():
+        if any(exit_.step == step for exit_ in exits):
+            return end
+    return ""
+
+
 def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
     """Describe where a fault, such as a failed link, drops a traced packet.
 
@@ -162,9 +185,7 @@ def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
     if loss.far_bridge:
         link = crossing_stage(context, loss.step, loss.far_bridge)
     elif loss.step >= 0:
-        exits = context.walk.exits.items()
-        end = next((end for end, copies in exits if any(copy.step == loss.step for copy in copies)), "")
-        link = exit_stage(context, loss.step, end)
+        link = exit_stage(context, loss.step, _receiver_at(context, loss.step))
     if link is not None:
         yield link
     yield context.stage("fault", bridge, "the packet is lost here because of a fault", stops=True)

@@ -8,6 +8,7 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Final, TypeVar
 
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.model.identifiers import split_address, strip_prefix_length
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
 
 T = TypeVar("T")
@@ -29,7 +30,7 @@ def address_text(number: int) -> str:
 
 def parse_address(text: str) -> int:
     """Return the number of an address. A prefix length is ignored."""
-    return number_of(*parse_ip_address(text.partition("/")[0]))
+    return number_of(*parse_ip_address(strip_prefix_length(text)))
 
 
 def single_addresses(texts: Iterable[str]) -> Ranges:
@@ -41,9 +42,10 @@ def subnets(texts: Iterable[object]) -> Ranges:
     pairs = []
     for text in map(str, texts):
         first = parse_address(text)
-        length = text.partition("/")[2]
-        size = 1 << ADDRESS_BITS[version_of(first)] - int(length) if length else 1
-        pairs.append((first - first % size, first - first % size + size))
+        length = split_address(text).prefix_length
+        size = 1 if length is None else 1 << (ADDRESS_BITS[version_of(first)] - length)
+        start = first - first % size
+        pairs.append((start, start + size))
     return Ranges.of(pairs)
 
 

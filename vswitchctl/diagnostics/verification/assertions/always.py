@@ -66,14 +66,13 @@ class _Side(NamedTuple):
 
 
 def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
-    chosen = [_choose(site, selector) for selector in (assertion.senders, assertion.receivers)]
-    for stations, _ in chosen:
-        found = next((station for station in stations if station.bypasses), None)
-        if found:
-            return bypassed(found)
-    senders, receivers = (
-        list(_sides(site, *one, way)) for one, way in zip(chosen, ("out", "in"), strict=True)
-    )
+    sending_stations, outer_senders = _choose(site, assertion.senders)
+    receiving_stations, outer_receivers = _choose(site, assertion.receivers)
+    for station in chain(sending_stations, receiving_stations):
+        if station.bypasses:
+            return bypassed(station)
+    senders = list(_sides(site, sending_stations, outer_senders, "out"))
+    receivers = list(_sides(site, receiving_stations, outer_receivers, "in"))
     if not senders or not receivers:
         return selects_nothing("to" if senders else "from")
     is_checked = False
@@ -81,13 +80,12 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
         for receiver in receivers:
             site.work.spend()
             pair = find_pair(_members(sender, EVERY_ADDRESS), _members(receiver, EVERY_ADDRESS))
-            if pair is not None and not (pair[0].port.is_uplink and pair[1].port.is_uplink):
+            if pair is not None and not all(station.port.is_uplink for station in pair):
                 is_checked = True
                 broken = next(_failures(site, sender, receiver, wanted, pair), None)
                 if broken:
                     return broken
-    outer = chosen[1][1]
-    if is_checked and outer is not None and _may_be_closed(site, senders, outer):
+    if is_checked and outer_receivers is not None and _may_be_closed(site, senders, outer_receivers):
         return _UNKNOWN_ROUTE
     return HOLDS if is_checked else NO_PAIR
 
@@ -103,7 +101,10 @@ def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Sid
     """Return the selected endpoints with their selected addresses, and the selected part of the outside."""
     labels, addresses = site.resolve(selector)
     known = list_attachments(site.topology)
-    named = [station for label in labels if label != OUTSIDE for station in _named(site, label)]
+    named = []
+    for label in labels:
+        if label != OUTSIDE:
+            named += _named(site, label)
     if addresses == EVERY_ADDRESS:
         named = [station for station in site.stations if _is_endpoint(station)]
     stations = {one: attachment_of(one, known).primary if one.addresses else NOTHING for one in named}
@@ -141,7 +142,8 @@ def _sides(
     back = "in" if direction == "out" else "out"
 
     def distinguish(station: Station) -> Hashable:
-        own, rules = (site.policy.filter(station.acls, way) for way in (direction, back))
+        own = site.policy.filter(station.acls, direction)
+        rules = site.policy.filter(station.acls, back)
         is_stateful = own.is_stateful and rules.is_stateful  # Conntrack then admits every reply.
         versions = tuple(bool(stations[station] & some) for some in VERSIONS.values())
         return attachment_of(station, known).routes, versions, None if is_stateful else rules
@@ -177,17 +179,20 @@ def _failures(
     ]
     boxes = [box for box in boxes if all(box)]
     if not boxes:
-        cause = Cause("they have no addresses of a common IP version for this traffic", pair[1].entity)
-        summary = f"{pair[0].name} cannot reach {pair[1].name}"
+        sending, receiving = pair
+        cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
+        summary = f"{sending.name} cannot reach {receiving.name}"
         yield Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
-    for box in boxes[:1] if sender.is_internet or receiver.is_internet else boxes:
+    if sender.is_internet or receiver.is_internet:
+        boxes = boxes[:1]
+    for box in boxes:
         working = _arriving(site, _usable_ways(site, sender, receiver, box))
         for sources, targets, services in subtract([box], working, site.work):
             found = find_pair(_members(sender, sources), _members(receiver, targets))
             if found:
                 source = choose_address(site.topology, found[0], sources)
                 target = choose_address(site.topology, found[1], targets, source)
-                one = Box(*map(Ranges.one, (source, target, choose_service(services))))
+                one = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
                 yield _failure(site, sender, receiver, found, one)
 
 
@@ -227,28 +232,36 @@ def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
 
 def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
     source, target, service = (some.edges[0] for some in box)
-    example = Example(*pair, source, target, Packet.of(service))
+    sending, receiving = pair
+    example = Example(sending, receiving, source, target, Packet.of(service))
     cause = Cause(
         "no link, route or NAT carries both the packet and its reply",
-        Section.NETWORKS.id(pair[1].port.network),
+        Section.NETWORKS.id(receiving.port.network),
     )
     remedy = "connect the two, or change the assertion"
-    for a, b, way in _usable_ways(site, sender, receiver, box):
-        pair = (
-            a.party.members[0] if pair[0].port.is_uplink else pair[0],
-            b.party.members[0] if pair[1].port.is_uplink else pair[1],
-        )
+    usable = next(_usable_ways(site, sender, receiver, box), None)
+    if usable is not None:
+        a, b, way = usable
+        if sending.port.is_uplink:
+            sending = a.party.members[0]
+        if receiving.port.is_uplink:
+            receiving = b.party.members[0]
         sent = Ranges.one(way.services.edges[0])
         seen = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
         arrives_as = (seen, target, example.packet.port) if way.seen or way.targets else None
-        example = Example(
-            *pair, source, way.destinations.edges[0], Packet.of(sent.edges[0]), arrives_as, way.is_on_host
-        )
+        destination = way.destinations.edges[0]
+        packet = Packet.of(sent.edges[0])
+        example = Example(sending, receiving, source, destination, packet, arrives_as, way.is_on_host)
         as_source, as_destination = remotes(a, b, way)
-        causes = (*denials(a, pair[0], as_destination, sent), *denials(b, pair[1], as_source, box.services))
-        cause = next(iter(causes), cause)
+        causes = list(denials(a, sending, as_destination, sent))
+        causes += denials(b, receiving, as_source, box.services)
+        if causes:
+            cause = causes[0]
         remedy = "allow the connection in the ACLs, or change the assertion" + stand_in_remedy(example)
-        break
     return Outcome(
-        "broken", f"{pair[0].name} cannot reach {pair[1].name} with {example.text}", (cause,), remedy, example
+        "broken",
+        f"{sending.name} cannot reach {receiving.name} with {example.text}",
+        (cause,),
+        remedy,
+        example,
     )

@@ -74,10 +74,9 @@ def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
     def segments(network: str, switch: str) -> Segments:
         router = topology.routers.get(router_of(topology).get(network, ""))
         others = [name for name in (networks_of(router) if router else ()) if name != network]
-        places = [
-            (network, switch),
-            *((name, at) for name in others for at in routing_bridges.get(switch, ())),
-        ]
+        places = [(network, switch)]
+        for name in others:
+            places += [(name, bridge) for bridge in routing_bridges.get(switch, ())]
         return frozenset((name, components.of(name)[at]) for name, at in places if at in components.of(name))
 
     @cache
@@ -104,8 +103,14 @@ def _split_by_next_hop(table: Iterable[HostRoute], gateways: Ranges) -> tuple[Ra
     prefixes = []
     for (version, first, length), via in sorted(table, key=lambda route: route.via is not None):
         start = number_of(version, first)
-        hop = "link" if via is None else "gateway" if number_of(*via) in gateways else "other"
-        prefixes.append((Ranges((start, start + (1 << ADDRESS_BITS[version] - length))), hop))
+        size = 1 << (ADDRESS_BITS[version] - length)
+        if via is None:
+            hop = "link"
+        elif number_of(*via) in gateways:
+            hop = "gateway"
+        else:
+            hop = "other"
+        prefixes.append((Ranges((start, start + size)), hop))
     by_hop = longest_matches(prefixes)
     return by_hop.get("link", NOTHING), by_hop.get("gateway", NOTHING)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from operator import and_
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
@@ -44,7 +43,7 @@ def merge(boxes: Iterable[Box]) -> list[Box]:
 
 
 def _without(box: Box, hole: Box) -> Iterator[Box]:
-    common = Box(*map(and_, box, hole))
+    common = Box(box.sources & hole.sources, box.targets & hole.targets, box.services & hole.services)
     if not all(common):
         yield box
         return

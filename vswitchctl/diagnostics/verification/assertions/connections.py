@@ -93,7 +93,11 @@ def remotes(a: End, b: End, way: Way) -> tuple[Remote, Remote]:
     """Return the sender as the receiver's rules see it, and the receiver as the sender's rules see it."""
     source = Remote(way.sources, (a.party.identity,), a.party.terminal.port.network)
     destination = Remote(way.destinations, (b.party.identity,), b.party.terminal.port.network)
-    return Remote(way.seen) if way.seen else source, Remote(way.destinations) if way.targets else destination
+    if way.seen:
+        source = Remote(way.seen)
+    if way.targets:
+        destination = Remote(way.destinations)
+    return source, destination
 
 
 def connections(site: Site, a: End, b: End, way: Way) -> Iterator[Box]:
@@ -142,13 +146,18 @@ def denials(end: End, station: Station, remote: Remote, service: Ranges) -> Iter
     """Yield the reasons why one end drops a packet or its reply."""
     rules = end.party.filter
     reply_rules = end.reply_filter
-    for bits in (bits for piece in rules.split(remote) for bits in piece.variants):
+    for bits in _variants(rules, remote):
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:
             yield denial(rules, bits, service, station, "the packet")
-        for back in (back for piece in reply_rules.split(remote) for back in piece.variants):
+        for back in _variants(reply_rules, remote):
             if not _answered(reply_rules, back, service, verdicts.tracked & service):
                 yield denial(reply_rules, back, reply_services(service), station, "the reply")
+
+
+def _variants(rules: Filter, remote: Remote) -> Iterator[int]:
+    for piece in rules.split(remote):
+        yield from piece.variants
 
 
 def denial(rules: Filter, bits: int, some: Ranges, station: Station, what: str) -> Cause:

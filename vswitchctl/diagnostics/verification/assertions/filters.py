@@ -98,13 +98,18 @@ class Filter:
         self.mask = reduce(or_, (entry.bits for entry in entries), 0)
         self.is_stateful = all(entry.is_stateful for entry in entries)
         self._work = work
-        sets = {bit: peers.fixed[bit] for entry in entries if (bit := entry.bits & -entry.bits)}
+        sets = {}
+        for entry in entries:
+            bit = _lowest_bit(entry.bits)
+            if bit:
+                sets[bit] = peers.fixed[bit]
+        # Each pool of joining VMs gets a marker bit above the bits of the peers.
         self._joining: list[tuple[int, str, list[int]]] = []
         for network, (pool, identities) in peers.joining.items():
             work.spend(len(identities))
             masked = {bits & self.mask for bits in identities} - {0}
             if masked:
-                marker = 1 << self.mask.bit_length() + len(self._joining)
+                marker = 1 << (self.mask.bit_length() + len(self._joining))
                 self._joining.append((marker, network, [0, *sorted(masked)]))
                 sets[marker] = pool
         self._edges, self._bits = _cut_into_segments(sets)
@@ -119,8 +124,10 @@ class Filter:
         possible = NOTHING if self.entries else EVERY_SERVICE
         for entry in self.entries:
             self._work.spend(len(possible.edges) // 32)
-            possible |= undecided & entry.services if entry.allows else NOTHING
-            undecided -= NOTHING if entry.bits else entry.services
+            if entry.allows:
+                possible |= undecided & entry.services
+            if not entry.bits:
+                undecided -= entry.services
         return possible
 
     def possible_peers(self, wanted: Ranges) -> Ranges:
@@ -173,7 +180,8 @@ class Filter:
                 undecided = undecided - entry.services
                 if not entry.is_stateful:
                     stateless |= decided
-                    allowed |= decided if entry.allows else NOTHING
+                    if entry.allows:
+                        allowed |= decided
                 elif entry.allows:
                     tracked |= decided & STATEFUL
             self._verdicts[bits] = Verdicts(allowed | tracked, tracked, stateless)
@@ -185,6 +193,10 @@ class Filter:
 
     def _matching(self, bits: int) -> Iterator[Entry]:
         return (entry for entry in self.entries if not entry.bits or entry.bits & bits)
+
+
+def _lowest_bit(bits: int) -> int:
+    return bits & -bits
 
 
 def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]]:
@@ -215,7 +227,9 @@ class Policy:
         self._network_bits = defaultdict[str, int](int)
         self._declared = defaultdict[Label, list[Ranges]](list)
         for station in stations:
-            for label in () if station.is_stand_in else station.labels:
+            if station.is_stand_in:
+                continue
+            for label in station.labels:
                 self._declared[label].append(station.addresses)
         used = dict.fromkeys(name for station in stations for name in station.acls)
         self._entries = {
@@ -262,7 +276,8 @@ class Policy:
         """Return the peers of some bits with their addresses, which two topologies can compare."""
         peers = []
         while bits:
-            peer = self._peers_in_order[((bits & -bits).bit_length() - 1) // 2]
+            position = _lowest_bit(bits).bit_length() - 1
+            peer = self._peers_in_order[position // 2]
             bit = self._peer_bits[peer]
             peers.append((peer, self._peers.fixed[bit]))
             bits &= ~(bit | bit << 1)
@@ -301,12 +316,14 @@ class Policy:
         if not peer.named:
             return 0
         if peer not in self._peer_bits:
-            bit = self._peer_bits[peer] = 1 << 2 * len(self._peer_bits)
+            bit = 1 << (2 * len(self._peer_bits))
+            self._peer_bits[peer] = bit
             self._peers_in_order.append(peer)
             for pattern in peer.dns or ():
                 self._pattern_bits[pattern] |= bit
             labels = [interface_label(text) for text in peer_members(self._topology, peer)]
-            labels += [("portgroup", peer.portgroup)] if peer.portgroup else []
+            if peer.portgroup:
+                labels.append(("portgroup", peer.portgroup))
             for label in labels:
                 self._label_bits[label] |= bit
             if peer.network is not None:

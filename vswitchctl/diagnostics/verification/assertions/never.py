@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import cache
+from itertools import chain
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
     EVERY_ADDRESS,
@@ -44,19 +45,25 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     receivers = list(_select(site, assertion.receivers, "in"))
     if not senders or not receivers:
         return selects_nothing("to" if senders else "from")
-    sides = [[member for party in parties for member in party.members] for parties in (senders, receivers)]
-    if find_pair(*sides) is None:
+    sending_stations = [member for party in senders for member in party.members]
+    receiving_stations = [member for party in receivers for member in party.members]
+    if find_pair(sending_stations, receiving_stations) is None:
         return NO_PAIR
-    if not any(
-        all(any(party.limit & some for party in side) for side in (senders, receivers))
-        for some in VERSIONS.values()
-    ):
+    if _ip_versions(senders).isdisjoint(_ip_versions(receivers)):
         return _NO_COMMON_VERSION
     for sender, receiver in _suspects(site, senders, receivers, wanted):
         broken = next(_violations(site, sender, receiver, wanted), None)
         if broken:
             return broken
-    return next((bypassed(station) for side in sides for station in side if station.bypasses), HOLDS)
+    for station in chain(sending_stations, receiving_stations):
+        if station.bypasses:
+            return bypassed(station)
+    return HOLDS
+
+
+def _ip_versions(parties: Sequence[Party]) -> set[int]:
+    """Return the IP versions of the selected addresses."""
+    return {version for version, some in VERSIONS.items() if any(party.limit & some for party in parties)}
 
 
 def _suspects(
@@ -69,7 +76,9 @@ def _suspects(
         if admitted:
             by_network.setdefault(receiver.terminal.port.network, []).append((receiver, admitted))
     sent = wanted | site.ways.forwarded_services
-    for sender in (party for party in senders if by_network and party.filter.possible & sent):
+    for sender in senders:
+        if not by_network or not sender.filter.possible & sent:
+            continue
         sources = site.ways.possible_sources(sender.terminal)
         site.work.spend(1 + len(by_network) // 8)
         for network, some in by_network.items():
@@ -112,7 +121,8 @@ def _violations(site: Site, sender: Party, receiver: Party, wanted: Ranges) -> I
     for whole in site.ways.between(sender.terminal, receiver.terminal):
         for way in _selected_parts(whole, sender, receiver, wanted):
             is_told_apart = way.seen is not None and len(receiver.filter.split(Remote(way.seen))) > 1
-            for part in way.by_pool_address(site.work, samples=True) if is_told_apart else (way,):
+            parts = way.by_pool_address(site.work, samples=True) if is_told_apart else (way,)
+            for part in parts:
                 yield from _passing(site, sender, receiver, part)
 
 
@@ -164,7 +174,8 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
     arrives_as = None
     if way.seen or way.targets:
         seen = (way.seen or Ranges.one(source)).choose(*EXAMPLES)
-        seen = way.pool.paired_address(source) if way.pool else seen
+        if way.pool:
+            seen = way.pool.paired_address(source)
         target = choose_address(site.topology, receiver, way.targets or Ranges.one(destination), source)
         arrives_as = seen, target, way.port or Packet.of(service).port
     return Example(
@@ -175,12 +186,12 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
 def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
     sender = example.sender
     receiver = example.receiver
-    causes = rules + [
-        Cause(f"{station.name} is in audit mode", station.entity)
-        for station in (receiver, sender)
-        if station.is_audited
-    ]
-    causes = causes or [Cause("no ACL filters the packet", receiver.entity)]
+    causes = list(rules)
+    for station in (receiver, sender):
+        if station.is_audited:
+            causes.append(Cause(f"{station.name} is in audit mode", station.entity))
+    if not causes:
+        causes.append(Cause("no ACL filters the packet", receiver.entity))
     is_forged = example.source not in sender.addresses | LINK_LOCAL and not sender.port.is_uplink
     if is_forged:
         causes.append(Cause("port security lets the sender use that source address", sender.entity))

@@ -73,9 +73,10 @@ class Outcome(NamedTuple):
     example: Example | None = None
 
     def explain(self, sources: Mapping[str, str]) -> str:
-        clauses = [
-            cause.text + (f" ({line})" if (line := cause.line(sources)) else "") for cause in self.causes
-        ]
+        clauses = []
+        for cause in self.causes:
+            line = cause.line(sources)
+            clauses.append(f"{cause.text} ({line})" if line else cause.text)
         return f"{self.summary}, because {', and '.join(clauses)}" if clauses else self.summary
 
 
@@ -108,7 +109,8 @@ def rule_cause(entry: Entry, what: str = "the packet") -> Cause:
 
 def choose_address(topology: Topology, station: Station, addresses: Ranges, avoided: int = -1) -> int:
     """Return the address that a station is most likely to use."""
-    addresses = addresses - Ranges.one(avoided) or addresses if avoided >= 0 else addresses
+    if avoided >= 0:
+        addresses = (addresses - Ranges.one(avoided)) or addresses
     preferred = [station.addresses]
     if station.is_stand_in:
         spans = map(Span.of, topology.networks[station.port.network].range)

@@ -100,7 +100,9 @@ def _next_hops(topology: Topology) -> dict[str, Ranges]:
 def _marked(topology: Topology, station: Station, hops: Ranges) -> Station:
     port = station.port
     kind = None if station.is_stand_in else type(topology.nodes[station.node])
-    own_hops = hops and hops & (port.resolved if station.is_stand_in else port.resolved | station.addresses)
+    own_hops = hops
+    if hops:
+        own_hops &= port.resolved if station.is_stand_in else port.resolved | station.addresses
     if own_hops or kind is Tun:
         port = port._replace(hops=own_hops, accepted=port.accepted | _beyond(topology, port.network))
     elif kind is not HostPort:

@@ -155,5 +155,8 @@ def find_pair(senders: Iterable[Station], receivers: Iterable[Station]) -> tuple
         first_of_node.setdefault(receiver.node, receiver)
         if len(first_of_node) > 1:
             break
-    pairs = ((sender, receiver) for sender in senders for receiver in first_of_node.values())
-    return next((pair for pair in pairs if not pair[0].node or pair[0].node != pair[1].node), None)
+    for sender in senders:
+        for receiver in first_of_node.values():
+            if not sender.node or sender.node != receiver.node:
+                return sender, receiver
+    return None

@@ -47,7 +47,11 @@ class Ranges:
 
     def choose(self, *preferred: Ranges) -> int:
         """Return the lowest member that is in the earliest possible of the preferred sets."""
-        return next(filter(None, (self & some for some in preferred)), self).edges[0]
+        for some in preferred:
+            common = self & some
+            if common:
+                return common.edges[0]
+        return self.edges[0]
 
     def __and__(self, other: Ranges) -> Ranges:
         few = self.edges
@@ -59,6 +63,7 @@ class Ranges:
         if few == many:
             return self
         edges: list[int] = []
+        # An even index is the start of a range, and an odd position lies inside a range.
         for index in range(bisect_right(few, many[0]) & ~1, bisect_left(few, many[-1]), 2):
             start = few[index]
             stop = few[index + 1]
@@ -72,12 +77,17 @@ class Ranges:
         return Ranges(tuple(edges))
 
     def __or__(self, other: Ranges) -> Ranges:
-        return Ranges.union((self, other)) if self.edges and other.edges else self or other
+        if self.edges and other.edges:
+            return Ranges.union((self, other))
+        return self or other
 
     def __sub__(self, other: Ranges) -> Ranges:
         if not self.edges or not other.edges:
             return self
-        return NOTHING if self.edges == other.edges else self & Ranges((-1, *other.edges, _BEYOND))
+        if self.edges == other.edges:
+            return NOTHING
+        complement = Ranges((-1, *other.edges, _BEYOND))
+        return self & complement
 
     def __contains__(self, number: int) -> bool:
         return bool(bisect_right(self.edges, number) & 1)

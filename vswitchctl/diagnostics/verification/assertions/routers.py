@@ -90,15 +90,15 @@ def router_models(topology: Topology) -> tuple[RouterModel, ...]:
         for hop, some in table.items():
             by_network[hop.network] = by_network.get(hop.network, NOTHING) | some
         model = RouterModel(
-            name,
-            router.networks,
-            router.outside or "",
-            table,
-            by_network,
-            addresses,
-            outer,
-            (),
-            exits.get(name),
+            name=name,
+            networks=router.networks,
+            outside=router.outside or "",
+            table=table,
+            by_network=by_network,
+            pool=addresses,
+            nat_addresses=outer,
+            entrances=(),
+            exit=exits.get(name),
         )
         entrances = (*_nat_entrances(topology, router, model), *_ipv6_entrances(topology, router, model))
         models.append(model._replace(entrances=entrances))
@@ -113,14 +113,12 @@ def nat_targets(topology: Topology) -> frozenset[Label]:
 
 def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:
     networks = {name: topology.networks[name] for name in router.networks}
-    routes = [
-        (subnets([subnet]), Hop(name, None))
-        for name, network in networks.items()
-        for subnet in routed_subnets(network)
-    ]
-    routes += (
-        (subnets([prefix]), Hop(router.outside or "", None)) for prefix in outer_routes(topology, router)
-    )
+    routes = []
+    for name, declared in networks.items():
+        for subnet in routed_subnets(declared):
+            routes.append((subnets([subnet]), Hop(name, None)))
+    for prefix in outer_routes(topology, router):
+        routes.append((subnets([prefix]), Hop(router.outside or "", None)))
     for route in router.routes:
         network = next_hop_network(topology, router, route)
         if network:

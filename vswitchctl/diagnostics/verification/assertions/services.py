@@ -51,8 +51,12 @@ class Packet(NamedTuple):
 
 def services(protocol: int | str, ports: Iterable[int | str] = (), version: int = 0) -> Ranges:
     """Return the services that a protocol and its ports or ICMP types stand for in an ACL rule."""
-    versions = (version,) if version else {"icmp": (4,), "icmpv6": (6,)}.get(str(protocol), (4, 6))
-    starts = [fragment + (_IPV6 if one == 6 else 0) for fragment in (0, _FRAGMENTED) for one in versions]
+    default_versions = {"icmp": (4,), "icmpv6": (6,)}.get(str(protocol), (4, 6))
+    versions = (version,) if version else default_versions
+    starts = []
+    for ip_version in versions:
+        start = _IPV6 if ip_version == 6 else 0
+        starts += [start, start + _FRAGMENTED]
     if protocol == "any":
         return Ranges.of((start, start + _IPV6) for start in starts)
     offset = int(PROTOCOL_NUMBERS.get(str(protocol), protocol)) * _PROTOCOL

@@ -91,7 +91,8 @@ def interface_label(text: str) -> Label:
 
 
 def _vm_label(name: VmName) -> Label:
-    return "interface", f"{name.network}/{name.domain_name}{name.mac and ':'}{name.mac}"
+    suffix = f":{name.mac}" if name.mac else ""
+    return "interface", f"{name.network}/{name.domain_name}{suffix}"
 
 
 def network_labels(topology: Topology, network: str) -> frozenset[Label]:
@@ -169,8 +170,9 @@ def declared_addresses(topology: Topology) -> Mapping[str, Ranges]:
     for station in declared_stations(topology):
         taken[station.port.network].append(station.addresses)
     for router in topology.routers.values():
-        for (first, last), _ in outer_ranges(router) if router.outside else ():
-            taken[router.outside or ""].append(Ranges((first, last + 1)))
+        if router.outside:
+            for (first, last), _ in outer_ranges(router):
+                taken[router.outside].append(Ranges((first, last + 1)))
     return {name: Ranges.union(sets) for name, sets in taken.items()}
 
 
@@ -212,12 +214,11 @@ def _stand_ins(topology: Topology, references: frozenset[str]) -> tuple[Station,
     names = defaultdict[str, list[VmName]](list)
     for name in sorted(set(filter(None, map(parse_reference, references)))):
         names[name.network].append(name)
-    return tuple(
-        station
-        for network in joining_addresses(topology)
-        for group in dict.fromkeys((DEFAULT_GROUP, *topology.networks[network].portgroups))
-        for station in _in_port_group(topology, network, group, (None, *names[network]))
-    )
+    stations: list[Station] = []
+    for network in joining_addresses(topology):
+        for group in dict.fromkeys((DEFAULT_GROUP, *topology.networks[network].portgroups)):
+            stations += _in_port_group(topology, network, group, (None, *names[network]))
+    return tuple(stations)
 
 
 def _in_port_group(
@@ -228,15 +229,20 @@ def _in_port_group(
     port = _port(topology, network, settings, has_address=bool(declared.subnets))
     common = network_labels(topology, network) | {("portgroup", f"{network}/{group}")}
     entity = Section.NETWORKS.part(network, group)
-    vlans = {
-        other: _port(topology, other, _UNFILTERED, has_address=False)
-        for other, carried in (topology.networks.items() if settings.trunk else ())
-        if other != network and carried.tenant == declared.tenant and carried.vlan is not None
-    }
+    vlans = {}
+    if settings.trunk:
+        for other, carried in topology.networks.items():
+            if other != network and carried.tenant == declared.tenant and carried.vlan is not None:
+                vlans[other] = _port(topology, other, _UNFILTERED, has_address=False)
     for name in names:
-        labels = common | ({_vm_label(name), _vm_label(name._replace(mac=""))} if name else set())
-        node = f"{network}/{name.domain_name}" if name else ""
-        title = f"{f'VM {node}' if name else 'a VM'} in port group {network}/{group}"
+        if name:
+            labels = common | {_vm_label(name), _vm_label(name._replace(mac=""))}
+            node = f"{network}/{name.domain_name}"
+            title = f"VM {node} in port group {network}/{group}"
+        else:
+            labels = common
+            node = ""
+            title = f"a VM in port group {network}/{group}"
         addresses = joining_addresses(topology)[network]
         yield Station(
             title,

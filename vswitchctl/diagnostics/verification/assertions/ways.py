@@ -200,7 +200,9 @@ class Ways:
         yield from self.inside(sender, receiver)
         if self._inbound_ways(receiver):
             for network, legs in self._legs_of(sender).items():
-                for leg in legs if network in self._routed_lans else ():
+                if network not in self._routed_lans:
+                    continue
+                for leg in legs:
                     yield from self._relayed(leg, self._routed_lans[network], receiver)
 
     def inside(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
@@ -210,10 +212,13 @@ class Ways:
         legs = self._legs_of(sender)
         for leg in legs.get(receiver.port.network, ()):
             self._work.spend()
-            if leg.router and (delivered := _delivered(leg, receiver)):
+            delivered = _delivered(leg, receiver) if leg.router else NOTHING
+            if delivered:
                 yield leg.way._replace(destinations=delivered)
         router = self._router_of.get(receiver.port.network)
-        for inner in self._entrances_to(router, receiver) if router and router.outside in legs else ():
+        if router is None or router.outside not in legs:
+            return
+        for inner in self._entrances_to(router, receiver):
             for leg in legs[inner.networks[0]]:
                 self._work.spend()
                 if leg.router is None:
@@ -242,7 +247,8 @@ class Ways:
                 sources = (sender.addresses | sender.port.forged) & addresses & ROUTABLE
                 if sources:
                     way = Way(sources, addresses & ROUTABLE, OF_VERSION[version], networks=(network,))
-                    legs += self._routed(sender, way, router) if router and routed & addresses else ()
+                    if router and routed & addresses:
+                        legs += self._routed(sender, way, router)
                     legs.append(_Leg(way, Hop(network, None)))
             self._work.spend(len(legs))
             self._legs[sender] = {}
@@ -275,7 +281,9 @@ class Ways:
         self._work.spend(len(router.entrances) // 8)
         rest = way.sources
         doubtful = NOTHING
-        for entrance in (one for one in router.entrances if one.is_floating):
+        for entrance in router.entrances:
+            if not entrance.is_floating:
+                continue
             if entrance.target and not way.sources & entrance.target:
                 continue
             floating = way._replace(seen=entrance.addresses)
@@ -286,7 +294,9 @@ class Ways:
                 if entrance.vm in sender.vms:
                     yield floating._replace(sources=way.sources & sender.addresses)
                     doubtful = way.sources & sender.addresses  # A second NIC of the VM uses the pool.
-                joining = joining_addresses(self._topology).get(entrance.vm[1].partition("/")[0], NOTHING)
+                _, reference = entrance.vm
+                network = reference.partition("/")[0]
+                joining = joining_addresses(self._topology).get(network, NOTHING)
                 yield floating._replace(sources=way.sources & sender.port.forged & joining, is_certain=False)
         if router.pool:
             pool = Range(router.pool.edges[0], router.pool.edges[1] - 1)
@@ -297,21 +307,25 @@ class Ways:
         """Return the ways from a router's outside network to a receiver behind it."""
         if receiver not in self._entrances:
             self._work.spend(len(router.entrances) // 8)
-            self._entrances[receiver] = [
-                Way(
+            ways = []
+            for entrance in router.entrances:
+                targets = _entrance_targets(entrance, router, receiver)
+                if not targets:
+                    continue
+                is_translated = entrance.target is not None
+                way = Way(
                     entrance.sources,
-                    targets if entrance.target is None else entrance.addresses,
+                    entrance.addresses if is_translated else targets,
                     entrance.services,
                     entrance.entity,
-                    targets=None if entrance.target is None else targets,
+                    targets=targets if is_translated else None,
                     port=entrance.port,
                     returns=router.routed_into(router.outside),
                     networks=(router.outside,),
                     is_on_host=entrance.is_on_host,
                 )
-                for entrance in router.entrances
-                if (targets := _entrance_targets(entrance, router, receiver))
-            ]
+                ways.append(way)
+            self._entrances[receiver] = ways
         return self._entrances[receiver]
 
     def _relayed(self, leg: _Leg, lan: Port, receiver: Terminal) -> Iterator[Way]:
@@ -322,7 +336,9 @@ class Ways:
         if leg.router and leg.hop.via is not None and leg.hop.via in lan.hops:
             leaving |= leg.way.destinations & receiver.addresses  # The next hop is on the receiver's LAN.
         sent = leg.way._replace(destinations=leaving - exit_only_addresses(self._topology))
-        for network, inner in self._inbound_ways(receiver) if sent.destinations else ():
+        if not sent.destinations:
+            return
+        for network, inner in self._inbound_ways(receiver):
             self._work.spend()
             if leg.router is None and not inner.entity:
                 continue  # The physical switches are trusted to keep their VLANs apart.
@@ -347,13 +363,14 @@ class Ways:
 
     def _inbound_ways(self, receiver: Terminal) -> list[tuple[str, Way]]:
         if receiver not in self._inbound:
-            self._inbound[receiver] = [
-                (network, way._replace(destinations=way.destinations & ROUTABLE))
-                for network, port in self._routed_lans.items()
-                if self.may_connect(network, receiver.port.network)
-                for way in self.inside(Terminal(port, NOTHING), receiver)
-                if way.is_certain and way.seen is None
-            ]
+            inbound = []
+            for network, port in self._routed_lans.items():
+                if not self.may_connect(network, receiver.port.network):
+                    continue
+                for way in self.inside(Terminal(port, NOTHING), receiver):
+                    if way.is_certain and way.seen is None:
+                        inbound.append((network, way._replace(destinations=way.destinations & ROUTABLE)))
+            self._inbound[receiver] = inbound
         return self._inbound[receiver]
 
     def _through_exit_hosts(self, way: Way, lan: Port, network: str, *, is_on_host: bool) -> Way:
@@ -389,9 +406,8 @@ def _entrance_targets(entrance: Entrance, router: RouterModel, receiver: Termina
     if entrance.target is None:
         inner = entrance.addresses
     else:
-        inner = entrance.target or (
-            receiver.addresses & VERSIONS[4] if entrance.vm in receiver.vms else NOTHING
-        )
+        own = receiver.addresses & VERSIONS[4] if entrance.vm in receiver.vms else NOTHING
+        inner = entrance.target or own
     if not inner & receiver.addresses and not inner & receiver.port.accepted:
         return NOTHING
     hops = (hop for hop in router.table if hop.network == receiver.port.network)
