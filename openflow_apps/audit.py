@@ -32,7 +32,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, copy_spec, learn, load, move, resubmit
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, INTERFACE, KEY, MAX_ENTRIES, PORT, REPLY, Denial
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, RULE_BITS, cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
@@ -42,22 +42,22 @@ from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, 
 OVERRIDE = DEFERRED_DROP + 5
 """The lowest priority of this app in tables commit_from and commit_to. It is above all flows that drop."""
 
+# Two flags of the TCP header (RFC 9293 section 3.1).
 SYN = 0x02
 ACK = 0x10
-"""Two flags of the TCP header (RFC 9293 section 3.1)."""
+
 
 _CLEAR_VERDICT = [load(bit, 0) for bit in (DENIED, REJECTED, STATELESS_DENIED)]
 
 
 def _record_actions(direction: Direction, denial: Denial, *, count: bool = True) -> list[Action]:
     """Return the actions that create the packet's entry, and optionally increase the entry's counter."""
-    return [
-        load(KEY, denial << DENIAL.offset | direction.inbound << INBOUND.offset),
-        load(INTERFACE, Var("interface")),
-        resubmit(AUDIT_KEY),
-        *([resubmit(AUDIT_RECORD)] if count else []),
-        load(KEY, 0),
-    ]
+    key = (denial << DENIAL.offset) | (direction.inbound << INBOUND.offset)
+    actions = [load(KEY, key), load(INTERFACE, Var("interface")), resubmit(AUDIT_KEY)]
+    if count:
+        actions.append(resubmit(AUDIT_RECORD))
+    actions.append(load(KEY, 0))
+    return actions
 
 
 def _override_templates(direction: Direction) -> Iterator[Template]:
@@ -66,8 +66,9 @@ def _override_templates(direction: Direction) -> Iterator[Template]:
     yield Template(direction.ct, UNTRACKABLE + 1, port, _record_actions(direction, Denial.NON_IP), NEXT)
     record_invalid = _record_actions(direction, Denial.INVALID)
     yield Template(direction.acl, INVALID + 2, {**port, f.CT_STATE: (INV, INV)}, record_invalid, NEXT)
-    for reply in ECHO_REPLIES if direction.inbound else ():
-        yield Template(direction.acl, ENDED + 2, {**port, **reply, REMEMBERED: 0}, record_invalid, NEXT)
+    if direction.inbound:
+        for reply in ECHO_REPLIES:
+            yield Template(direction.acl, ENDED + 2, {**port, **reply, REMEMBERED: 0}, record_invalid, NEXT)
     verdicts: tuple[tuple[Match, Denial, bool], ...] = (
         # A later packet is not counted, but it creates the entry if the connection is older than the record.
         ({DENIED: 1}, Denial.CONNECTION, False),
@@ -110,15 +111,16 @@ def _port_templates(covers_in: bool, covers_out: bool) -> TemplateSet:
     for direction, has_rules in ((FROM, covers_out), (TO, covers_in)):
         templates += _older_connection_templates(direction)
         if has_rules:
-            templates += (*_override_templates(direction), *_learning_templates(direction))
+            templates += _override_templates(direction)
+            templates += _learning_templates(direction)
     return TemplateSet(*templates)
 
 
 def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
     mark = cookie(acl.owner)
-    return _port_templates(*acl.coverage[:2])(
-        mark, port=ofport, interface=(mark ^ MAGIC) >> RULE_BITS, learned=cookie(acl.owner, LEARNED_RULE)
-    )
+    templates = _port_templates(acl.coverage.covers_in, acl.coverage.covers_out)
+    interface_hash = (mark ^ MAGIC) >> RULE_BITS
+    return templates(mark, port=ofport, interface=interface_hash, learned=cookie(acl.owner, LEARNED_RULE))
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -173,7 +175,7 @@ class Audit:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of all audited interfaces of one bridge."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each audited port, so that only changed ports are compiled again."""

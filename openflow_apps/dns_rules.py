@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, load, move, resubmit
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import (
@@ -44,16 +44,18 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The priorities in table dns_connection.
 CLOSED = 400
 LABELLED = 300
 RENEWED = 250
 REPLY = 200
 LOOK_UP = 100
-"""The priorities in table dns_connection."""
 
+
+# The lowest priorities of the flows that store the name in a new and in an established connection.
 LABEL_NEW = RELATED + 1
 LABEL_OLD = RELATED + 3
-"""The lowest priorities of the flows that store the name in a new and in an established connection."""
+
 
 NAME_LABEL = Bits(f.CT_LABEL, 0, DNS_NAME.width, "ct_label")
 
@@ -106,10 +108,10 @@ def _set_flows(owner: Owner, number: int, rules: Sequence[AclRule]) -> Iterator[
     # Each hit overwrites the register, so the rule that comes first in the ACL is tried last.
     attempts: list[Action] = []
     for index, rule in reversed(list(enumerate(rules))):
-        attempts += load(DNS_RULE, index), resubmit(DNS_RULES)
-        lookups = [
-            action for name in rule.dns_names for action in (load(DNS_CANDIDATE, name), resubmit(DNS_LEARNED))
-        ]
+        attempts += [load(DNS_RULE, index), resubmit(DNS_RULES)]
+        lookups: list[Action] = []
+        for name in rule.dns_names:
+            lookups += [load(DNS_CANDIDATE, name), resubmit(DNS_LEARNED)]
         for family in rule.families:
             for service in service_matches(rule, family):
                 match: Match = {ACL_SET: number, DNS_RULE: index, **service}
@@ -142,12 +144,14 @@ class DnsRules:
     reads: tuple[str, ...] = ("owner", "ports", "acl_sets", "features")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         closed = switch.features.get("dns_rules")
+        if not closed:
+            return
         numbers = set()
-        for acl_set in switch.acl_sets if closed else ():
+        for acl_set in switch.acl_sets:
             rules = _rules_with_names(acl_set)
             if rules:
                 numbers.add(acl_set.number)

@@ -20,15 +20,16 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import in_port, load, move, output, set_field
-from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.app import Part, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
 from vswitchctl.pipeline.tables import CHECK_FROM, CHECK_TO, CLASSIFY, CT_FROM, OUTPUT, QOS_TO, Table
 
+# The addresses on the link to a probe namespace. Routers drop link-local addresses, so no target has one.
 NAMESPACE_ADDRESS = IPv4Address("169.254.0.2")
 NAMESPACE_GATEWAY = IPv4Address("169.254.0.1")
-"""The addresses on the link to a probe namespace. Routers drop link-local addresses, so no target has one."""
+
 
 NAMESPACE_MAC = 0x0E78_0000_0002
 _NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0001
@@ -36,15 +37,14 @@ _NAMESPACE_GATEWAY_MAC = 0x0E78_0000_0001
 DIVERTED = 140
 """The lowest priority of the flows in table ct_from that divert probes and replies before any ACL applies."""
 
+# The flow priorities in table check_from. A forged probe matches no flow, and is dropped.
+# - `NAMESPACE` is for the probes and the ARP requests of a probe namespace.
+# - `REPLY` is for the packets with which a target replies to a probe.
+# - `RELAYED` is for probes and replies that come from another bridge.
 NAMESPACE = 150
 REPLY = 130
 RELAYED = 120
-"""The flow priorities in table check_from. A forged probe matches no flow, and is dropped.
 
-- `NAMESPACE` is for the probes and the ARP requests of a probe namespace.
-- `REPLY` is for the packets with which a target replies to a probe.
-- `RELAYED` is for probes and replies that come from another bridge.
-"""
 
 KNOWN = 100
 
@@ -138,7 +138,7 @@ def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
 
 def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
     network = links.network
-    mark = cookie(links.network.owner)
+    mark = cookie(network.owner)
     # Each field has its own priority, because OpenFlow does not define the order of overlapping flows.
     for offset, field in enumerate((f.ETH_SRC, f.ETH_DST), 1):
         match: Match = {NETWORK: network.tag, field: (network.first_mac, _MAC_MASK)}
@@ -152,7 +152,7 @@ def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
 
 def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
     network = target.network
-    mark = cookie(target.network.owner)
+    mark = cookie(network.owner)
     to_target: Match = {**_TCP, f.IPV4_DST: target.address, f.TCP_DST: target.port}
     probe: Match = {
         **to_target,
@@ -211,7 +211,7 @@ class HealthChecks:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of one bridge."""
-        return (entry for part in self.parts(switch) for entry in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield a group of flows for each probe namespace, each network and each target."""

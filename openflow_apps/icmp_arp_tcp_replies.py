@@ -42,15 +42,16 @@ _V4_ERRORS = frozenset({3, 4, 5, 11, 12})
 The types are Destination Unreachable, Source Quench, Redirect, Time Exceeded and Parameter Problem.
 """
 
+# ICMPv6 redirects and errors (types below 128) must not trigger an error (RFC 4443 section 2.4e).
 _V6_REDIRECT = 137
 _V6_FIRST_INFORMATIONAL = 128
-"""ICMPv6 redirects and errors (types below 128) must not trigger an error (RFC 4443 section 2.4e)."""
 
+
+# The flag bits of the TCP header (RFC 9293 section 3.1).
 _FIN = 1
 _SYN = 2
 _RST = 4
 _ACK = 16
-"""The flag bits of the TCP header (RFC 9293 section 3.1)."""
 
 
 def reject(frame: bytes) -> bytes | None:
@@ -61,7 +62,8 @@ def reject(frame: bytes) -> bytes | None:
     if packet.protocol == TCP:
         return _build_reset(packet)
     error_types = PORT_UNREACHABLE if packet.protocol == UDP else PROHIBITED
-    return _build_error(packet, *error_types[packet.version], packet.dst_mac, packet.dst)
+    kind, code = error_types[packet.version]
+    return _build_error(packet, kind, code, packet.dst_mac, packet.dst)
 
 
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
@@ -75,7 +77,8 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
     src_port, dst_port, seq, ack, offset, flags, window = unpack_from(">HHIIBBH", packet.payload)
     if flags & (_FIN | _SYN | _RST | _ACK) != _ACK:
         return None
-    next_seq = (seq + packet.length - (offset >> 4) * 4) & 0xFFFFFFFF
+    header_length = (offset >> 4) * 4
+    next_seq = (seq + packet.length - header_length) & 0xFFFFFFFF
     reverse = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
     return (
         _build_segment(packet, dst_port, src_port, ack, next_seq, _ACK, 0xFFFF),
@@ -94,7 +97,8 @@ def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
     src_port, dst_port, seq, ack, _, flags = unpack_from(">HHIIBB", packet.payload)
     if flags & (_SYN | _RST | _ACK) != _ACK:
         return None
-    return _build_segment(packet, dst_port, src_port, ack, seq - older & 0xFFFFFFFF, _ACK, 0xFFFF)
+    acknowledged = (seq - older) & 0xFFFFFFFF
+    return _build_segment(packet, dst_port, src_port, ack, acknowledged, _ACK, 0xFFFF)
 
 
 def icmp_error(
@@ -158,26 +162,25 @@ def _build_reset(packet: IpPacket) -> bytes | None:
     if not _may_reply_to(packet) or len(packet.payload) < 20:
         return None
     src_port, dst_port, seq, ack, offset, flags = unpack_from(">HHIIBB", packet.payload)
-    data_length = packet.length - (offset >> 4) * 4
-    if flags & _RST or offset >> 4 < 5 or data_length < 0:
+    header_length = (offset >> 4) * 4
+    data_length = packet.length - header_length
+    if flags & _RST or header_length < 20 or data_length < 0:
         return None
     if flags & _ACK:
-        seq = ack
-        ack = 0
-        reply_flags = _RST
-    else:
-        length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
-        seq, ack, reply_flags = 0, (seq + length) & 0xFFFFFFFF, _RST | _ACK
-    return _build_segment(packet, dst_port, src_port, seq, ack, reply_flags, 0)
+        return _build_segment(packet, dst_port, src_port, seq=ack, ack=0, flags=_RST, window=0)
+    length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
+    next_seq = (seq + length) & 0xFFFFFFFF
+    return _build_segment(packet, dst_port, src_port, seq=0, ack=next_seq, flags=_RST | _ACK, window=0)
 
 
 def _build_segment(
-    packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int
+    packet: IpPacket, from_port: int, to_port: int, seq: int, ack: int, flags: int, window: int
 ) -> bytes:
     """Return an empty TCP segment that is addressed to the sender of `packet`."""
     sender = Station(packet.dst_mac, packet.dst)
     receiver = Station(packet.src_mac, packet.src)
-    return frames.tcp_segment(sender, receiver, (port, to), seq=seq, ack=ack, flags=flags, window=window)
+    ports = (from_port, to_port)
+    return frames.tcp_segment(sender, receiver, ports, seq=seq, ack=ack, flags=flags, window=window)
 
 
 def _build_error(

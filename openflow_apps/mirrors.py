@@ -26,7 +26,7 @@ from vswitchctl.pipeline.actions import (
     set_queue,
     set_vlan,
 )
-from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.app import Part, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
@@ -41,9 +41,10 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# These priorities override a port's normal flows (100), but not the flows that drop invalid frames.
 MIRRORED = 105
 EXCEPTION = 106
-"""These priorities override a port's normal flows (100), but not the flows that drop invalid frames."""
+
 
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _ICMPV6: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6}
@@ -112,7 +113,9 @@ def _port_flows(target: MirrorTarget, source: MirroredPort, port: SwitchPort) ->
     network = port.memberships[0]
     next_table = table_after_classify(port)
     sent: Match = {f.IN_PORT: ofport, f.VLAN_VID: 0}
-    classify = [load(NETWORK, network.tag), *([load(LEARN, 1)] if network.learn else [])]
+    classify = [load(NETWORK, network.tag)]
+    if network.learn:
+        classify.append(load(LEARN, 1))
     if source.outbound:
         classify.append(resubmit(MIRROR_FROM))
         yield flow(CLASSIFY, MIRRORED, sent, classify, next_table, cookie=port_mark)
@@ -155,7 +158,7 @@ class Mirrors:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of one bridge."""
-        return (entry for part in self.parts(switch) for entry in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield a group of flows for each sensor, mirrored port and mirrored sender."""
@@ -165,7 +168,7 @@ class Mirrors:
         ports = {port.ofport: port for port in switch.ports}
         for mirror in mirrors:
             target = mirror.target
-            sensor = mirror.target.pseudo_port
+            sensor = target.pseudo_port
             yield Part(sensor, (target, mirror.sensor_port, mirror.links), _transport_flows)
             for source in mirror.ports:
                 yield Part(source.ofport, (target, source, ports[source.ofport]), _port_flows)

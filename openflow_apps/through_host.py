@@ -27,10 +27,11 @@ REPLY = (0x28, 0x28)
 TO_GUARD = 1000
 """The lowest priority of this app in tables ct_from and ct_to. It is above all exemptions from ACLs."""
 
+# The priorities of the flows that let packets pass. `GuardRule` has those of the flows that drop.
 REPLIES = 300
 FORWARDED = 200
 OUTSIDE = 50
-"""The priorities of the flows that let packets pass. `GuardRule` has those of the flows that drop."""
+
 
 _FAMILIES = {4: (f.ETH_TYPE_IPV4, f.IPV4_SRC, f.IPV4_DST), 6: (f.ETH_TYPE_IPV6, f.IPV6_SRC, f.IPV6_DST)}
 
@@ -49,7 +50,9 @@ def _entry_flows(uplink: GuardedExit) -> Iterator[Flow]:
     """Yield the flows that lead to the guard. They track IPv6 connections, as NAT does for IPv4."""
     mark = cookie(uplink.owner)
     yield flow(CT_TO, TO_GUARD, {OUT_PORT: uplink.ofport}, (), EXIT_GUARD, cookie=mark)
-    for address in (*uplink.guard.own, *uplink.guard.peers) if uplink.sources else ():
+    if not uplink.sources:
+        return
+    for address in (*uplink.guard.own, *uplink.guard.peers):
         if address.version == 6:
             inbound: Match = {f.IN_PORT: uplink.ofport, **_from(address)}
             yield flow(CT_FROM, TO_GUARD, inbound, [ct(uplink.zone, commit=True)], NEXT, cookie=mark)

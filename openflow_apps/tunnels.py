@@ -113,7 +113,7 @@ class Underlay:
         if switch.underlay is None:
             return
         mark = cookie(switch.owner)
-        (port, versions, udp_ports) = switch.underlay
+        port, versions, udp_ports = switch.underlay
         yield _OUT(mark, port=port)
         for version in versions:
             yield _NEIGHBOUR[version](mark, port=port)

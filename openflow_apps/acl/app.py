@@ -27,7 +27,7 @@ from openflow_apps.conntrack.transferred_connections import renewing
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, Switch
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import DEFAULT_DENY_RULES, cookie
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
@@ -39,13 +39,19 @@ from vswitchctl.runtime.memo import Latest, function_cache
 
 def _cached_rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry, ...]:
     """Return the flows of an ACL rule from a cache that all bridges share."""
-    return _rule_cache(rule.owner, rule.position, number)(rule, number, audited)
+    cached_flows = _rule_cache(rule.owner, rule.position, number)
+    return cached_flows(rule, number, audited)
 
 
 @function_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
     """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes."""
-    return Latest(lambda rule, *inputs: tuple((TO if rule.inbound else FROM).rule(rule, *inputs)))
+    return Latest(_rule_flows)
+
+
+def _rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry, ...]:
+    direction = TO if rule.inbound else FROM
+    return tuple(direction.rule(rule, number, audited))
 
 
 def _default_flows(
@@ -68,8 +74,10 @@ def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
     A group is compiled again only if its rule changes.
     """
     number = acl_set.number
-    last = {rule.inbound: rule.owner for rule in acl_set.rules}
-    yield Part((number, "default"), (number, acl_set.owner, last.get(True), last.get(False)), _default_flows)
+    last_owners = {rule.inbound: rule.owner for rule in acl_set.rules}
+    last_in = last_owners.get(True)
+    last_out = last_owners.get(False)
+    yield Part((number, "default"), (number, acl_set.owner, last_in, last_out), _default_flows)
     for rule in acl_set.rules:
         yield Part((number, rule.position), (rule, number, acl_set.audited), _cached_rule_flows)
 
@@ -94,7 +102,7 @@ class Acl:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of all ACL rules of one bridge."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each rule, so that only changed rules are compiled again."""

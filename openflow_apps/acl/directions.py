@@ -58,22 +58,23 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The flow priorities in tables ct_from and ct_to, which send packets to conntrack.
+# From highest to lowest, the flows match:
+# - flooded frames that would return to their sender,
+# - packets that are exempt from ACLs, at the priorities in `unfiltered.py`,
+# - ICMP messages that belong to no connection,
+# - IP packets of an interface with ACLs,
+# - non-IP frames of an interface with ACLs,
+# - all remaining frames.
 FLOOD_TO_SENDER = 130
 UNTRACKED_ICMP = 110
 TRACKED = 100
 UNTRACKABLE = 90
 DEFAULT = 0
-"""The flow priorities in tables ct_from and ct_to, which send packets to conntrack.
 
-From highest to lowest, the flows match:
-- flooded frames that would return to their sender,
-- packets that are exempt from ACLs, at the priorities in `unfiltered.py`,
-- ICMP messages that belong to no connection,
-- IP packets of an interface with ACLs,
-- non-IP frames of an interface with ACLs,
-- all remaining frames.
-"""
 
+# The priorities of the flows that enforce ACL decisions (tables commit_from and commit_to).
+# `_WITH_REPLY` means that the sender of a dropped packet gets a TCP reset or an ICMP error.
 REVOKED_WITH_REPLY = 120
 STATELESS_WITH_REPLY = 111
 STATELESS_REJECT = 110
@@ -83,10 +84,7 @@ REFUSED = 90
 RELATED = 84
 WITH_HELPER = 81
 ALLOWED = 80
-"""The priorities of the flows that enforce ACL decisions (tables commit_from and commit_to).
 
-`_WITH_REPLY` means that the sender of a dropped packet gets a TCP reset or an ICMP error.
-"""
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
 """The server ports that need a conntrack helper: TCP port 21 for FTP, and UDP port 69 for TFTP.
@@ -134,11 +132,10 @@ class Direction:
         )
         untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
         # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
-        drop_own_flood = (
-            [Template(CT_TO, FLOOD_TO_SENDER, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})]
-            if self.inbound
-            else []
-        )
+        drop_own_flood = []
+        if self.inbound:
+            to_sender: Match = {f.IN_PORT: Var("port"), OUT_PORT: Var("port")}
+            drop_own_flood.append(Template(CT_TO, FLOOD_TO_SENDER, to_sender))
         self.of_port = {
             False: (*tracked, select_acl_set, *drop_own_flood),
             True: (*tracked, select_acl_set, *drop_own_flood, untrackable),
@@ -202,7 +199,8 @@ class Direction:
         """
         established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (0, 1)}
         ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
-        end, resume = ([load(ENDED_MARK, value)] for value in (1, 0))
+        end = [load(ENDED_MARK, 1)]
+        resume = [load(ENDED_MARK, 0)]
         record_commit = [] if self.inbound else [record_commit_action()]
         for ip in IPS:
             family: Match = {f.ETH_TYPE: ip}
@@ -221,7 +219,8 @@ class Direction:
 
     def openings(self, ethertype: int, *more_marks: Action) -> Iterator[tuple[int, Match, list[Action]]]:
         """Yield the priority, the match and the actions of each flow that commits a new connection."""
-        marks = [*([] if self.inbound else [load(OPENER_MARK, 1)]), load(COMMITTED_MARK, 1), *more_marks]
+        opener_mark = [] if self.inbound else [load(OPENER_MARK, 1)]
+        marks = [*opener_mark, load(COMMITTED_MARK, 1), *more_marks]
         new: Match = {f.ETH_TYPE: ethertype, f.CT_STATE: _match_flags(NEW)}
         record_commit = [] if self.inbound else [record_commit_action()]
         yield ALLOWED, new, [ct(ZONE, commit=True, execute=marks), *record_commit]
@@ -258,11 +257,12 @@ class Direction:
 
         A bridge without ACLs needs only two default flows.
         """
-        for template in (
-            *self._default_templates,
-            *(self._shared_templates if tracked else ()),
-            *(self._rejecting if rejecting else ()),
-        ):
+        templates = list(self._default_templates)
+        if tracked:
+            templates += self._shared_templates
+        if rejecting:
+            templates += self._rejecting
+        for template in templates:
             yield template(mark)
 
     def unicast_dhcp(self, link: LocalLink) -> Iterator[Flow]:

@@ -21,9 +21,8 @@ from vswitchctl.pipeline.tables import ACL_TO, NEXT
 UNTRACKED = (0, 0x20)
 """The ct_state value and mask for packets that have not passed conntrack (-trk in ovs-fields(7))."""
 
-_COMMITTED_NOW, _COMMITTED_BEFORE = (
-    Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1)
-)
+_COMMITTED_NOW = Bits(REMEMBERED.field, REMEMBERED.offset, 1, REMEMBERED.name)
+_COMMITTED_BEFORE = Bits(REMEMBERED.field, REMEMBERED.offset + 1, 1, REMEMBERED.name)
 
 ECHO_REPLIES: tuple[Match, ...] = tuple(
     {
@@ -36,15 +35,15 @@ ECHO_REPLIES: tuple[Match, ...] = tuple(
 )
 """The OpenFlow matches for a gateway's ping replies, which do not pass through conntrack."""
 
-# The flows for ping replies have a priority below stateless ACL rules and above stateful ACL rules.
-_ECHO_REPLY_TEMPLATES = [
-    template
-    for reply in ECHO_REPLIES
-    for template in (
-        Template(ACL_TO, ENDED, {**reply, REMEMBERED: 0}),
-        Template(ACL_TO, REPLY, reply, goto=NEXT),
-    )
-]
+
+def _echo_reply_templates() -> Iterator[Template]:
+    """Yield the templates for ping replies, which rank below stateless and above stateful ACL rules."""
+    for reply in ECHO_REPLIES:
+        yield Template(ACL_TO, ENDED, {**reply, REMEMBERED: 0})
+        yield Template(ACL_TO, REPLY, reply, goto=NEXT)
+
+
+_ECHO_REPLY_TEMPLATES = list(_echo_reply_templates())
 
 
 def record_commit_action() -> Action:

@@ -32,17 +32,16 @@ from vswitchctl.pipeline.registers import (
 from vswitchctl.pipeline.tables import Table
 from vswitchctl.runtime.memo import function_cache
 
+# The flow priorities in the ACL tables acl_from and acl_to.
+# Stateless rules come first, then checks of the connection state, and then stateful rules. Each rule has its
+# own priority, with room for 32 ACLs of 1000 rules each.
 STATELESS = 65000
 INVALID = 32990
 ENDED = 32980
 REPLY = 32970
 STATEFUL = 32500
 OPEN = 100
-"""The flow priorities in the ACL tables acl_from and acl_to.
 
-Stateless rules come first, then checks of the connection state, and then stateful rules. Each rule has its
-own priority, with room for 32 ACLs of 1000 rules each.
-"""
 
 DEFAULT_DENY = 1
 """The priority at which the ACL tables deny and count the packets that no rule of a rule set matches."""
@@ -50,12 +49,13 @@ DEFAULT_DENY = 1
 DEFERRED_DROP = 135
 """The priority at which tables commit_from and commit_to drop a packet with the bit `stateless_denied`."""
 
+# The flag bits of the field ct_state. See ovs-fields(7).
 NEW = 1
 EST = 2
 REL = 4
 RPL = 8
 INV = 16
-"""The flag bits of the field ct_state. See ovs-fields(7)."""
+
 
 COMMITTED_MARK = Bits(f.CT_MARK, 4, 1, "ct_mark")
 """The ct_mark bit that prevents a connection from being logged twice.
@@ -71,8 +71,15 @@ IPS = tuple(FAMILIES.values())
 
 VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
     (
-        *(f.IPV4_SRC, f.IPV4_DST, f.IPV6_SRC, f.IPV6_DST, f.ETH_SRC, f.ETH_DST),
-        *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
+        f.IPV4_SRC,
+        f.IPV4_DST,
+        f.IPV6_SRC,
+        f.IPV6_DST,
+        f.ETH_SRC,
+        f.ETH_DST,
+        f.CONJ_ID,
+        f.CT_TP_DST,
+        *PORTS.values(),
     )
 )
 """The match fields that are variables in an ACL flow template, such as addresses and TCP ports.
@@ -137,9 +144,8 @@ def flows_of_rule(side: RuleTables, rule: AclRule, number: int, audited: bool = 
                 for terms in clauses:
                     yield from writer.clause(base, terms, position)
             continue
-        for single_term, varying_terms in (
-            product(ports, peers) if _count_values(peers) > 1 else product(peers, ports)
-        ):
+        pairs = product(ports, peers) if _count_values(peers) > 1 else product(peers, ports)
+        for single_term, varying_terms in pairs:
             yield from writer.verdict({**base, **_match_first_value(single_term)}, varying_terms)
     if writer.conjunctive:
         yield from writer.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
@@ -149,11 +155,12 @@ def service_matches(rule: AclRule, family: int) -> Iterator[Match]:
     """Yield the matches for the protocol and the ports of a rule, without its peers."""
     for terms in _group_ports(rule):
         for value in terms.values:
-            yield {**_match_protocol(rule, family), **_match_first_value(terms._replace(values=(value,)))}
+            one_port = terms._replace(values=(value,))
+            yield {**_match_protocol(rule, family), **_match_first_value(one_port)}
 
 
-def _count_values(some: Iterable[_Terms]) -> int:
-    return sum(len(terms.values) for terms in some)
+def _count_values(groups: Iterable[_Terms]) -> int:
+    return sum(len(terms.values) for terms in groups)
 
 
 def _match_first_value(terms: _Terms) -> Match:
@@ -299,7 +306,10 @@ def _group_ports(rule: AclRule) -> list[_Terms]:
     ports_by_mask = defaultdict[int, list[int]](list)
     for value, mask in rule.ports:
         ports_by_mask[mask].append(value)
-    base, field = (
-        (_match_connection(rule.protocol), f.CT_TP_DST) if rule.stateful else ({}, PORTS[rule.protocol])
-    )
+    if rule.stateful:
+        base = _match_connection(rule.protocol)
+        field = f.CT_TP_DST
+    else:
+        base = {}
+        field = PORTS[rule.protocol]
     return [_Terms({**base, field: (0, mask)}, field, values) for mask, values in ports_by_mask.items()]

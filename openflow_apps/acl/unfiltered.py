@@ -21,15 +21,14 @@ from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.registers import NETWORK, ROUTED_DHCP
 from vswitchctl.pipeline.tables import NEXT, Table
 
+# The priorities of the exemptions in tables ct_from and ct_to.
+# The last three are for unicast DHCP. It is exempt if the server is declared, or else if the packet is not
+# routed and the server's address belongs to the network.
 UNFILTERED = 120
 DECLARED_SERVER = 119
 THROUGH_GATEWAY = 118
 IN_SUBNET = 117
-"""The priorities of the exemptions in tables ct_from and ct_to.
 
-The last three are for unicast DHCP. It is exempt if the server is declared, or else if the packet is not
-routed and the server's address belongs to the network.
-"""
 
 IGMP = 2
 """The IP protocol number of IGMP (RFC 3376 section 4)."""
@@ -38,10 +37,11 @@ MULTICAST = (224 << 24, 240 << 24)
 BROADCAST = (1 << 32) - 1
 """The address 255.255.255.255, which no router forwards (RFC 1812 section 5.3.5.1)."""
 
+# The prefixes fe80::/10, ff00::/8 and ff02::/16 (RFC 4291 sections 2.4 and 2.7).
 LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 IPV6_MULTICAST = (0xFF00 << 112, 0xFF00 << 112)
 LINK_MULTICAST = (0xFF02 << 112, 0xFFFF << 112)
-"""The prefixes fe80::/10, ff00::/8 and ff02::/16 (RFC 4291 sections 2.4 and 2.7)."""
+
 
 ND_HOP_LIMIT = 255
 """Neighbour discovery has this hop limit, which proves that it was not routed (RFC 4861 section 3.1)."""
@@ -72,7 +72,8 @@ def exempt_matches(inbound: bool) -> Iterator[Match]:
             yield {**_ICMPV6, f.ICMPV6_TYPE: icmp_type, f.IPV6_DST: prefix}
     yield {f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IP_PROTO: IGMP, f.IPV4_DST: MULTICAST}
     yield {**_match_dhcp(4, inbound), f.IPV4_DST: BROADCAST}
-    for prefix in (LINK_LOCAL,) if inbound else (LINK_LOCAL, LINK_MULTICAST):
+    dhcpv6_destinations = (LINK_LOCAL,) if inbound else (LINK_LOCAL, LINK_MULTICAST)
+    for prefix in dhcpv6_destinations:
         yield {**_match_dhcp(6, inbound), f.IPV6_DST: prefix}
 
 
@@ -93,7 +94,10 @@ def unicast_dhcp_flows(
         yield flow(table, DECLARED_SERVER, match(server), goto=NEXT, cookie=mark)
     for subnet in link.subnets:
         yield flow(table, IN_SUBNET, {**match(subnet), ROUTED_DHCP: 0}, goto=NEXT, cookie=mark)
+    if link.gateway is None:
+        return
     # An address of the subnet proves nothing if it is a NAT address, or if it was forged in another network.
-    for version in sorted({subnet.family for subnet in link.subnets}) if link.gateway is not None else ():
-        routed: Match = {**match(AddressTerm(version, 0, 0)), peer[0]: link.gateway or 0, ROUTED_DHCP: 0}
+    for version in sorted({subnet.family for subnet in link.subnets}):
+        any_server = AddressTerm(version, 0, 0)
+        routed: Match = {**match(any_server), peer[0]: link.gateway, ROUTED_DHCP: 0}
         yield flow(table, THROUGH_GATEWAY, routed, [load(ROUTED_DHCP, 1), resubmit(table)], cookie=mark)

@@ -17,7 +17,7 @@ from openflow_apps.icmp_arp_tcp_replies import reject
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, LocalLink, PortAcl, Switch, SwitchPort
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import TemplateSet, flow
 from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in
@@ -72,7 +72,8 @@ _PORT_TEMPLATES = {
 
 
 def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
-    return _PORT_TEMPLATES[acl.coverage[:2]].of(cookie(acl.owner), ofport, acl.zone, acl.set)
+    templates = _PORT_TEMPLATES[acl.coverage.covers_in, acl.coverage.covers_out]
+    return templates.of(cookie(acl.owner), ofport, acl.zone, acl.set)
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -103,7 +104,7 @@ class Conntrack:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of one bridge that send packets through conntrack or commit connections."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the conntrack flows in groups, so that only changed ports are compiled again."""

@@ -43,34 +43,32 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The priorities of the flows that detect TCP connections that are missing from conntrack.
+# The flows are in tables commit_from and commit_to. They override the flows that drop denied packets.
 DROP_SILENTLY = 132
 RULES_CHECKED = 131
 FORGOTTEN = 130
-"""The priorities of the flows that detect TCP connections that are missing from conntrack.
 
-The flows are in tables commit_from and commit_to. They override the flows that drop denied packets.
-"""
 
+# Linux chooses client ports from 32768 (ip_local_port_range), and RFC 6335 section 6 from 49152.
 CLIENT_PORTS = (0x8000, 0x8000)
 SERVER_PORTS = (0, 0x8000)
-"""Linux chooses client ports from 32768 (ip_local_port_range), and RFC 6335 section 6 from 49152."""
+
 
 FROM_SERVER = 88
 """The priority of the flows that pass an allowed segment of a server without making it the client."""
 
+# The flow priorities for a TCP client's reply to a probe: RST (closed) or ACK (still open).
+# These flows override the normal flows for allowed packets.
 RESET = 83
 CONFIRMED = 82
-"""The flow priorities for a TCP client's reply to a probe: RST (closed) or ACK (still open).
 
-These flows override the normal flows for allowed packets.
-"""
 
+# The priorities of the flows that add a lost TCP connection to conntrack again.
+# In tables acl_set_from and acl_set_to, these flows override the per-port flows.
 LOST = 111
 ALREADY_TRACKED = 110
-"""The priorities of the flows that add a lost TCP connection to conntrack again.
 
-In tables acl_set_from and acl_set_to, these flows override the per-port flows.
-"""
 
 MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
 """The bits of ct_mark that the ACL and conntrack flows use."""
@@ -90,11 +88,16 @@ section 2.3 allows 1 GiB.
 Keep the offset below 2^30, so that it can be subtracted twice without wraparound.
 """
 
+# The flag bits of the TCP header (RFC 9293 section 3.1).
 _FIN_SYN_RST_ACK = 0x17
 _SYN = 2
 _RST = 4
 _ACK = 16
-"""The flag bits of the TCP header (RFC 9293 section 3.1)."""
+
+
+def _mark_bit(flag: int) -> Bits:
+    """Return the bit of ct_mark that holds a flag, such as `ENDED`."""
+    return Bits(f.CT_MARK, flag.bit_length() - 1, 1, "ct_mark")
 
 
 def unknown_server_segment(ethertype: int) -> Match:
@@ -123,11 +126,10 @@ class Stage(NamedTuple):
         yield from self._committing()
         yield Template(self.commit, DROP_SILENTLY, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
         yield Template(self.commit, RULES_CHECKED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
-        clear_marks = [load(Bits(f.CT_MARK, bit.bit_length() - 1, 1, "ct_mark"), 0) for bit in (ENDED, ASKED)]
-        resume = [
-            ct(ZONE, commit=True, execute=clear_marks),
-            *(() if self.inbound else (record_commit_action(),)),
-        ]
+        clear_marks = [load(_mark_bit(ENDED), 0), load(_mark_bit(ASKED), 0)]
+        resume = [ct(ZONE, commit=True, execute=clear_marks)]
+        if not self.inbound:
+            resume.append(record_commit_action())
         for ip in IPS:
             tcp: Match = {f.ETH_TYPE: ip, f.IP_PROTO: f.PROTO_TCP}
             denied: Match = {**tcp, DENIED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
@@ -165,7 +167,7 @@ class Stage(NamedTuple):
         The new entry blocks traffic until the client confirms that the connection still exists.
         """
         mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
-        rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
+        rejected = move(REJECTED, _mark_bit(TOLD))
         commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), rejected])
         unknown: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
         recirculate = ct(ZONE, table=self.set)
@@ -196,13 +198,12 @@ def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
     # `packet` comes from the TCP server. If `packet` is outbound, the client is the remote side.
     from_peer = packet.table == COMMIT_FROM.id
     port = packet.in_port if from_peer else packet.register(OUT_PORT)
-    registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)} | {ASKING: 1}
+    registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)}
+    registers[ASKING] = 1
     if from_peer:
         registers[OUT_PORT] = port
-    actions = [
-        *(load(bits, value) for bits, value in registers.items()),
-        ct(ZONE, table=ACL_SET_TO if from_peer else ACL_SET_FROM),
-    ]
+    actions = [load(bits, value) for bits, value in registers.items()]
+    actions.append(ct(ZONE, table=ACL_SET_TO if from_peer else ACL_SET_FROM))
     yield PacketOut(opening, encoded(*actions), OFPP_CONTROLLER if from_peer else port)
 
 

@@ -40,12 +40,12 @@ from vswitchctl.pipeline.tables import (
 MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
 """The ct_mark bits that are overwritten when a migrated VM's connection is recreated in conntrack."""
 
+# The priorities of the ACL flows that handle the existing connections of a migrated VM.
+# The switch checks these flows after the stateless rules, and before the normal flows for the conntrack
+# state.
 ALLOW_TRANSFERRED = 32995
 DROP_TRANSFERRED = 32994
-"""The priorities of the ACL flows that handle the existing connections of a migrated VM.
 
-The switch checks these flows after the stateless rules, and before the normal flows for the conntrack state.
-"""
 
 CONFIRM = 70
 """The priority of the flow that notifies the daemon when a migrated VM's connection is recreated."""
@@ -85,12 +85,12 @@ class Stage(NamedTuple):
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
             opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
             yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
-        reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
+        opposite_opener = self.opener ^ FROM_PORT
+        reply: Match = {**zone, f.CT_MARK: (CARRIED | opposite_opener, mask | ENDED)}
         # Just after a VM has migrated, conntrack usually marks the VM's replies as invalid.
         # Clear the conntrack state, so that later conntrack lookups do not inherit the "invalid" flag.
-        yield Template(
-            self.acl, ALLOW_TRANSFERRED, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next
-        )
+        clear_state = [ct_clear()] if self.next is GATEWAY else []
+        yield Template(self.acl, ALLOW_TRANSFERRED, reply, clear_state, goto=self.next)
         yield Template(self.acl, DROP_TRANSFERRED, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
@@ -124,8 +124,10 @@ def confirm_connection(packet: PacketIn) -> Iterator[PacketOut]:
     leaves the switch.
     """
     segments = acknowledgements(packet.data)
-    if segments is not None:
-        zone = packet.register(ZONE)
-        clear_mark = [load(Bits(f.CT_MARK, RENEWED.bit_length() - 1, 1, "ct_mark"), 0)]
-        yield PacketOut(segments[0], encoded(ct(zone)))
-        yield PacketOut(segments[1], encoded(ct(zone, commit=True, execute=clear_mark)))
+    if segments is None:
+        return
+    from_receiver, from_sender = segments
+    zone = packet.register(ZONE)
+    renewed_bit = Bits(f.CT_MARK, RENEWED.bit_length() - 1, 1, "ct_mark")
+    yield PacketOut(from_receiver, encoded(ct(zone)))
+    yield PacketOut(from_sender, encoded(ct(zone, commit=True, execute=[load(renewed_bit, 0)])))

@@ -17,7 +17,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, Switch, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, apart, load, resubmit, set_field
-from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.app import Part, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import MESH, NETWORK, OUT_PORT
@@ -30,15 +30,14 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The flow priorities in table arp_nd for frames to dnsmasq, the DHCP and DNS server.
+# - `TO_SERVICE` is for requests that dnsmasq handles.
+# - `FORWARD` is for ARP, and for packets from clients that use dnsmasq as their router.
+# - `DROP_OTHER` is for all remaining frames, which are dropped.
 TO_SERVICE = 123
 FORWARD = 122
 DROP_OTHER = 121
-"""The flow priorities in table arp_nd for frames to dnsmasq, the DHCP and DNS server.
 
-- `TO_SERVICE` is for requests that dnsmasq handles.
-- `FORWARD` is for ARP, and for packets from clients that use dnsmasq as their router.
-- `DROP_OTHER` is for all remaining frames, which are dropped.
-"""
 
 NOT_FORWARDED = 110
 """The priority of the flows that stop the DHCP and DNS service's traffic from leaving the bridge.
@@ -46,13 +45,12 @@ NOT_FORWARDED = 110
 These flows override the normal flows of table output.
 """
 
+# The priorities of the flows that filter the packets from the DHCP and DNS service.
+# In table source_address, these flows override the default flows of port security.
 UNREACHABLE = 101
 OWN_SOURCE = 100
 OTHER_SOURCE = 95
-"""The priorities of the flows that filter the packets from the DHCP and DNS service.
 
-In table source_address, these flows override the default flows of port security.
-"""
 
 DNS_PORT = 53
 """The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
@@ -152,7 +150,8 @@ _DROP_AT_LINK = Template(OUTPUT, NOT_FORWARDED, {MESH: SERVICE, OUT_PORT: Var("p
 def service_sources(service: SwitchService) -> Iterator[Flow]:
     """Yield the flows that let the DHCP and DNS service send only from its own IP addresses."""
     mark = cookie(service.owner)
-    sources = {(served.version, served.address) for served in service.addresses} | {(6, service.link_local)}
+    sources = {(served.version, served.address) for served in service.addresses}
+    sources.add((6, service.link_local))
     for version, address in sorted(sources):
         yield _FROM_OWN_ADDRESS[version](mark, port=service.ofport, address=address)
     for template in _FROM_SERVICE_PORT:
@@ -167,7 +166,8 @@ def request_flows(service: SwitchService) -> Iterator[Flow]:
         for client in _CLIENTS[version]:
             yield client(mark, **variables)
     for address in service.addresses:
-        for template in (_DNS_TO_GATEWAY if address.routed else _TO_OWN_ADDRESS)[address.version]:
+        templates = _DNS_TO_GATEWAY if address.routed else _TO_OWN_ADDRESS
+        for template in templates[address.version]:
             yield template(mark, **variables, address=address.address)
     yield from _link_local_flows(service, mark)
     yield _ARP_REPLY(mark, **variables)
@@ -203,6 +203,14 @@ def _leaves_bridge(port: SwitchPort) -> bool:
     )
 
 
+def _checks_addresses(switch: Switch) -> bool:
+    """Check whether port security limits the source IP addresses of any port."""
+    for port in switch.ports:
+        if port.security is not None and not all(source.any_address for source in port.security.sources):
+            return True
+    return False
+
+
 @dataclass(frozen=True)
 class Dhcp:
     """The app that compiles the flows for DHCP and DNS traffic. It has no OpenFlow tables of its own."""
@@ -213,16 +221,13 @@ class Dhcp:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of one bridge."""
-        return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the DHCP flows in groups, so that only changed services and ports are compiled again."""
         if not switch.services:
             return
-        securities = (port.security for port in switch.ports if port.security is not None)
-        checks_addresses = any(
-            not source.any_address for security in securities for source in security.sources
-        )
+        checks_addresses = _checks_addresses(switch)
         for service in switch.services:
             yield Part(("requests", service.tag), (service,), request_flows)
             yield Part(("sources", service.tag), (service,), service_sources)

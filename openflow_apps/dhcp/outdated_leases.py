@@ -19,12 +19,11 @@ from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import NETWORK, SCRATCH
 from vswitchctl.pipeline.tables import NEXT, PORT_SECURITY, SOURCE_ADDRESS
 
+# The priorities of the flows that let a client with an outdated IP address renew its DHCP lease.
+# These flows override the port security flows that drop spoofed packets.
 ARP_FOR_SERVER = 106
 RENEWAL = 80
-"""The priorities of the flows that let a client with an outdated IP address renew its DHCP lease.
 
-These flows override the port security flows that drop spoofed packets.
-"""
 
 _BROADCAST = 0xFFFFFFFFFFFF
 

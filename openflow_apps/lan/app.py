@@ -9,7 +9,7 @@ from openflow_apps.lan.gateway import lan_flows
 from openflow_apps.lan.vlan_probe import probe_flows
 from vswitchctl.model.flow import Entry
 from vswitchctl.model.switch import Switch
-from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.app import Part, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.tables import LAN_FROM, LAN_TO, Table
 
@@ -24,7 +24,7 @@ class Lan:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of one bridge."""
-        return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the LAN flows in groups that can be recompiled separately.

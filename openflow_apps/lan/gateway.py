@@ -36,28 +36,26 @@ from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, LAN_TO, OUTPUT, QOS_FR
 CCM_DESTINATION = 0x012320000030
 """The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
+# The flow priorities in table lan_from, which receives frames from a physical LAN.
+# `HEARTBEAT` is for the CFM heartbeats that this host expects. `STRAY` is for dropping all other CFM
+# heartbeats.
 HEARTBEAT = 130
 STRAY = 120
 ARP_OR_ND = 110
 TO_GATEWAY = 100
 DEFAULT = 0
-"""The flow priorities in table lan_from, which receives frames from a physical LAN.
 
-`HEARTBEAT` is for the CFM heartbeats that this host expects. `STRAY` is for dropping all other CFM
-heartbeats.
-"""
 
+# The flow priorities in table lan_to, which sends frames to a physical LAN.
+# - `ANNOUNCED`, `REQUEST` and `REPLY` are for the gateway's ARP and ND messages.
+# - `FROM_GATEWAY` is for all remaining frames from the gateway.
+# - `PLAIN` is for frames that do not come from the gateway.
 ANNOUNCED = 130
 REQUEST = 120
 REPLY = 110
 FROM_GATEWAY = 100
 PLAIN = 0
-"""The flow priorities in table lan_to, which sends frames to a physical LAN.
 
-- `ANNOUNCED`, `REQUEST` and `REPLY` are for the gateway's ARP and ND messages.
-- `FROM_GATEWAY` is for all remaining frames from the gateway.
-- `PLAIN` is for frames that do not come from the gateway.
-"""
 
 _IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
 _OUT: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
@@ -177,7 +175,25 @@ _DROP_ANNOUNCEMENT = {
 
 def link_local(mac: int) -> int:
     """Derive the default IPv6 link-local address from a MAC address (RFC 4291 section 2.5.6, appendix A)."""
-    return 0xFE80 << 112 | ((mac >> 24 << 40 | 0xFFFE << 24 | mac & 0xFFFFFF) ^ 1 << 57)
+    vendor = mac >> 24
+    device = mac & 0xFFFFFF
+    eui64 = (vendor << 40) | (0xFFFE << 24) | device
+    universal_bit = 1 << 57
+    return (0xFE80 << 112) | (eui64 ^ universal_bit)
+
+
+def _divide_addresses(gateway: LanGateway) -> tuple[list[tuple[int, int]], list[tuple[int, int]]]:
+    """Return the addresses that this host announces, and those that it leaves to other hosts.
+
+    Each address is a pair of the IP version and the address as an integer.
+    """
+    pool = [(4, address) for address in gateway.pool]
+    shared = [*gateway.addresses, *pool]
+    local = [(4, address) for address in gateway.own]
+    remote = [(4, address) for address in gateway.others]
+    if gateway.answers:
+        return shared + local, remote
+    return local, shared + remote
 
 
 def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
@@ -186,8 +202,9 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
     uplink = {"port": gateway.ofport, "network": gateway.tag}
     yield _TO_LOCAL_GATEWAY[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
     tagged = gateway.vid is not None
-    macs = {"gateway": gateway.gateway, "mac": gateway.mac}
-    variables = {**uplink, **macs, **({} if gateway.vid is None else {"vid": VID_PRESENT | gateway.vid})}
+    variables = {**uplink, "gateway": gateway.gateway, "mac": gateway.mac}
+    if gateway.vid is not None:
+        variables["vid"] = VID_PRESENT | gateway.vid
     versions = {version for version, _ in gateway.addresses}
     yield _FRAMES[tagged](mark, **variables)
     if 4 in versions:
@@ -199,18 +216,15 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
     for version, address in gateway.addresses:
         if version == 6:
             yield _ANNOUNCED_BY_ANOTHER(mark, **uplink, address=address)
-    shared_ips = *gateway.addresses, *((4, address) for address in gateway.pool)
-    local_ips, remote_ips = (
-        ((4, address) for address in addresses) for addresses in (gateway.own, gateway.others)
-    )
-    for version, address in (*(shared_ips if gateway.answers else ()), *local_ips):
+    announced_ips, suppressed_ips = _divide_addresses(gateway)
+    for version, address in announced_ips:
         if version == 4:
             yield _GRATUITOUS[tagged](mark, **variables, address=address)
     if not gateway.answers:
         yield _DROP_ON_STANDBY(mark, **uplink, gateway=gateway.gateway)
         if 6 in versions:
             yield _DROP_ANNOUNCEMENT[6](mark, **uplink, gateway=gateway.gateway)
-    for version, address in (*(() if gateway.answers else shared_ips), *remote_ips):
+    for version, address in suppressed_ips:
         yield _DROP_REQUEST[version](mark, **uplink, address=address)
         if version == 4:
             yield _DROP_ANNOUNCEMENT[4](mark, **uplink, gateway=gateway.gateway, address=address)
@@ -232,9 +246,8 @@ def lan_flows(
         for membership in port.memberships:
             if membership.gateway:
                 vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
-                yield _PLAIN[membership.vid is not None](
-                    cookie(port.owner), network=membership.tag, port=port.ofport, **vid
-                )
+                template = _PLAIN[membership.vid is not None]
+                yield template(cookie(port.owner), network=membership.tag, port=port.ofport, **vid)
     for gateway in gateways:
         yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:

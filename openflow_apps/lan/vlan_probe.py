@@ -23,25 +23,23 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
 from vswitchctl.runtime.memo import function_cache
 
+# The source MAC address prefixes of VLAN probes and of their replies.
+# Both prefixes are locally administered. The remaining 32 bits of an address identify the uplink.
 PROBER = 0x0E76 << 32
 RESPONDER = 0x0E77 << 32
-"""The source MAC address prefixes of VLAN probes and of their replies.
 
-Both prefixes are locally administered. The remaining 32 bits of an address identify the uplink.
-"""
 
 _PREFIX = 0xFFFF << 32
 _BOTH_PREFIXES = 0xFFFE << 32
 
+# The priorities of the flows that handle VLAN probes.
+# - `OWN` is for probes addressed to this uplink.
+# - `STRAY` is for probes addressed to a different uplink, which are dropped.
+# - `FORGED` is for probes sent by endpoints, which are dropped.
 OWN = 130
 STRAY = 120
 FORGED = 210
-"""The priorities of the flows that handle VLAN probes.
 
-- `OWN` is for probes addressed to this uplink.
-- `STRAY` is for probes addressed to a different uplink, which are dropped.
-- `FORGED` is for probes sent by endpoints, which are dropped.
-"""
 
 TOKEN_SIZE: Final = 8
 
@@ -102,4 +100,5 @@ def local_probe(token: bytes) -> PacketOut:
 
 def token_of(frame: bytes) -> bytes:
     """Return the token that identifies a VLAN probe. The token is untrusted, because frames can be forged."""
-    return frame.partition(_PAYLOAD)[2][:TOKEN_SIZE]
+    _, _, after_payload = frame.partition(_PAYLOAD)
+    return after_payload[:TOKEN_SIZE]

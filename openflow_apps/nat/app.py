@@ -75,20 +75,19 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The flow priorities in the NAT tables.
+# - `UNTRANSLATED` is for packets that conntrack did not translate.
+# - `REPLIES` is for replies from the servers behind port forwards.
+# - `TO_OUTER` is for packets to a router's outside address.
+# - `SINGLE` is for NAT rules that match one address or port.
+# - `ANY` is for a router's remaining packets.
 UNTRANSLATED = 110
 REPLIES = 110
 TO_OUTER = 100
 SINGLE = 100
 ANY = 50
 DEFAULT = 0
-"""The flow priorities in the NAT tables.
 
-- `UNTRANSLATED` is for packets that conntrack did not translate.
-- `REPLIES` is for replies from the servers behind port forwards.
-- `TO_OUTER` is for packets to a router's outside address.
-- `SINGLE` is for NAT rules that match one address or port.
-- `ANY` is for a router's remaining packets.
-"""
 
 INSIDE_SOURCE = 110
 """The priority of the flow in table nat_in that drops inbound packets with a spoofed inside source."""
@@ -102,13 +101,12 @@ The flow is in table l2_lookup.
 WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
+# The priorities of the flows that route packets to a NAT router's outside address.
+# Packets to a gateway are normally dropped. If NAT uses the gateway's address, it therefore needs the higher
+# priority.
 OUTER = 132
 SHARED_WITH_GATEWAY = 395
-"""The priorities of the flows that route packets to a NAT router's outside address.
 
-Packets to a gateway are normally dropped. If NAT uses the gateway's address, it therefore needs the higher
-priority.
-"""
 
 NO_TRANSLATION = (0, 0xC0)
 """The ct_state value and mask for packets that NAT has not translated (-snat-dnat in ovs-fields(7)).
@@ -182,8 +180,11 @@ def _address_templates(
     The template variable `before` is the original address, and `after` is the new address.
     """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
-    addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
-    match: Match = {**_OF_ROUTER, **(addresses if mask else {})}
+    match = dict(_OF_ROUTER)
+    if mask == _ONE_ADDRESS:
+        match[address_field] = Var("before")
+    elif mask:
+        match[address_field] = (Var("before"), mask)
     translation = nat(side, 4, Var("after"), None)
     templates = [Template(direction.table, priority, match, translate(translation, direction.done))]
     for helper in helpers:
@@ -310,10 +311,10 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
                 source: inner,
                 f.TCP_FLAGS: WITHOUT_SYN,
             }
-            outer = nat("src", 4, forward.address, value if port and mask == 0xFFFF else None)
-            yield Template(NAT_OUT, REPLIES, match, translate(outer, NAT_OUT_DONE))(
-                cookie(router.owner, FORWARD_RULE + forward.number), zone=router.zone
-            )
+            outside_port = value if port and mask == 0xFFFF else None
+            translation = nat("src", 4, forward.address, outside_port)
+            template = Template(NAT_OUT, REPLIES, match, translate(translation, NAT_OUT_DONE))
+            yield template(cookie(router.owner, FORWARD_RULE + forward.number), zone=router.zone)
 
 
 def _translating_host_mac(router: SwitchNat, address: int, length: int = 32) -> int:
@@ -321,16 +322,15 @@ def _translating_host_mac(router: SwitchNat, address: int, length: int = 32) -> 
 
     Return 0 if the local host performs the NAT.
     """
-    host_macs = (
-        floating_ip.elsewhere
-        for floating_ip in router.floating
-        if floating_ip.address == address and length == 32 and not floating_ip.pooled
-    )
-    return next(host_macs, 0 if router.answers else router.host)
+    for floating_ip in router.floating:
+        if floating_ip.address == address and length == 32 and not floating_ip.pooled:
+            return floating_ip.elsewhere
+    return 0 if router.answers else router.host
 
 
 def _address_and_mask(address: int, length: int) -> tuple[int, int]:
-    return address, (1 << 32) - (1 << 32 - length)
+    host_bits = 32 - length
+    return address, (1 << 32) - (1 << host_bits)
 
 
 def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
@@ -387,9 +387,9 @@ class Nat:
             reduced = Switch(
                 switch.name,
                 switch.owner,
-                (),
-                (),
-                (),
+                ports=(),
+                macs=(),
+                networks=(),
                 routers=routers,
                 next_hops=switch.next_hops,
                 nats=switch.nats,

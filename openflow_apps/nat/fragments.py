@@ -31,15 +31,17 @@ REASSEMBLE = 90
 The switch checks for floating IPs first, then for fragments, and then for existing connections.
 """
 
+# The flow priorities in table nat_fragments.
 HOLD = 120
 OTHER_PASS = 110
 FORWARD = 100
 KNOWN = 50
-"""The flow priorities in table nat_fragments."""
 
+
+# The ip_frag values and masks for any fragment and for non-first fragments. See ovs-fields(7).
 ANY_FRAGMENT = (1, 1)
 LATER_FRAGMENT = (3, 3)
-"""The ip_frag values and masks for any fragment and for non-first fragments. See ovs-fields(7)."""
+
 
 _FIRST_PASS = Bits(f.PKT_MARK, 0, 1, "pkt_mark")
 _UDP: Match = {**IPV4, f.IP_PROTO: f.PROTO_UDP}

@@ -20,22 +20,19 @@ from vswitchctl.pipeline.encode import Match, Template, flow
 from vswitchctl.pipeline.registers import NAT_IN_REPEATED, NAT_OUT_REPEATED, ZONE, Bits
 from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE, Table
 
+# The priorities of the flows that make FTP and TFTP work through NAT.
+# - `RELATED` is for data connections and ICMP errors.
+# - `OPENING_OFFSET` is added to a NAT rule's priority for new control connections.
+# These flows override the flows that drop untranslated packets.
 RELATED = 190
 OPENING_OFFSET = 80
-"""The priorities of the flows that make FTP and TFTP work through NAT.
 
-- `RELATED` is for data connections and ICMP errors.
-- `OPENING_OFFSET` is added to a NAT rule's priority for new control connections.
 
-These flows override the flows that drop untranslated packets.
-"""
-
+# The ct_state matches for new and for related packets that NAT has not translated yet.
+# Each match is a (value, mask) pair, and excludes invalid packets. See ovs-fields(7).
 NEW_UNTRANSLATED = (0x01, 0xD1)
 RELATED_UNTRANSLATED = (0x04, 0xD4)
-"""The ct_state matches for new and for related packets that NAT has not translated yet.
 
-Each match is a (value, mask) pair, and excludes invalid packets. See ovs-fields(7).
-"""
 
 _HAS_HELPER = Bits(f.CT_MARK, HELPER_MARK_BIT, 1, "ct_mark")
 
@@ -79,7 +76,8 @@ def helper_templates(
 ) -> tuple[Template, Template]:
     """Return the templates that look up the control connections of one NAT rule, and `commit` new ones."""
     protocol = PROTOCOL_NUMBERS[helper.protocol]
-    control: Match = {**match, f.IP_PROTO: protocol, PORT_FIELDS[protocol][1]: helper.port}
+    _, destination_port = PORT_FIELDS[protocol]
+    control: Match = {**match, f.IP_PROTO: protocol, destination_port: helper.port}
     opening: Match = {**control, f.CT_STATE: NEW_UNTRANSLATED, direction.repeated: 0}
     look_up = translate(translate_as_before(), direction.done, commit=False)
     actions = [ct_clear(), load(direction.repeated, 1), *commit]

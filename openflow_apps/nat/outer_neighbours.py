@@ -44,22 +44,20 @@ from vswitchctl.pipeline.tables import (
 MAX_NEIGHBOURS = 4096
 """The guaranteed number of entries in a bridge's ARP cache for each NAT outside network."""
 
+# The priorities of the flows that deliver packets to a NAT router's outside subnet.
+# The flows are in table nat_out_done. They override the default forwarding to the next hop, but not the flows
+# for a router's own addresses.
 TO_NEXT_HOP = 80
 TO_DECLARED = 70
 TO_SUBNET = 60
-"""The priorities of the flows that deliver packets to a NAT router's outside subnet.
 
-The flows are in table nat_out_done. They override the default forwarding to the next hop, but not the flows
-for a router's own addresses.
-"""
 
+# The priorities of two ARP flows in table gateway.
+# - `LEARNING` is for learning a neighbour's MAC address. It is the highest priority in the table.
+# - `RELAYED` is for passing ARP replies on to the NAT bridge instead of dropping them.
 LEARNING = 130
 RELAYED = 91
-"""The priorities of two ARP flows in table gateway.
 
-- `LEARNING` is for learning a neighbour's MAC address. It is the highest priority in the table.
-- `RELAYED` is for passing ARP replies on to the NAT bridge instead of dropping them.
-"""
 
 KNOWN = 100
 """The priority of the flows that forward a packet after the ARP cache lookup (table outer_known)."""
@@ -102,7 +100,10 @@ def outer_neighbour_flows(switch: Switch) -> Iterator[Flow]:
     for number in dict.fromkeys(nat.outer for nat in switch.nats):
         outer = routers[number]
         nats = [nat for nat in translating if nat.outer == number]
-        yield from _network_flows(outer, nats) if nats else [_relay_flow(outer.networks[0])]
+        if nats:
+            yield from _network_flows(outer, nats)
+        else:
+            yield _relay_flow(outer.networks[0])
         for nat in nats:
             yield from _router_flows(nat, routers[nat.router], outer.networks[0])
 
@@ -110,7 +111,10 @@ def outer_neighbour_flows(switch: Switch) -> Iterator[Flow]:
 def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
     """Yield each IPv4 subnet as an address and a mask, together with the subnet's gateway."""
     gateways = [IPv4Address(address) for version, address in network.gateways if version == 4]
-    for subnet in (IPv4Network(prefix) for version, prefix in network.subnets if version == 4):
+    for version, prefix in network.subnets:
+        if version != 4:
+            continue
+        subnet = IPv4Network(prefix)
         gateway = next(address for address in gateways if address in subnet)
         yield (int(subnet.network_address), int(subnet.netmask)), int(gateway)
 
@@ -140,7 +144,8 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
     hops = [hop for nat in nats for hop in nat.hops]
     # Derive the cookie from the uplink ports, so that changing an uplink flushes the ARP cache.
     # When the cookie changes, the switch deletes the learned flows (delete_learned, ovs-actions(7)).
-    learned = cookie(network.owner.part("neighbours", sorted({hop.ofport for hop in hops})), LEARNED_RULE)
+    uplinks = sorted({hop.ofport for hop in hops})
+    learned = cookie(network.owner.part("neighbours", uplinks), LEARNED_RULE)
     for subnet, _ in _subnets(network):
         match: Match = {
             NETWORK: network.tag,
@@ -174,7 +179,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
         # Skip the ARP cache lookup for packets that are addressed to the next hop itself.
         for route in router.routes:
             address, length = route.prefix
-            if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):
+            if route.number == CONNECTED_ROUTE and route.mac == hop.mac and length == 32:
                 exact = {**match, f.IPV4_DST: address}
                 next_table = NEXT_HOP if hop.asked else CT_TO
                 yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, next_table, cookie=mark)
@@ -196,5 +201,6 @@ def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:
     gateway = packet.register(_GATEWAY_ADDRESS)
     neighbour = packet.register(_NEIGHBOUR_ADDRESS)
     if neighbour != gateway and len(packet.data) >= ETHERNET:
-        frame = build_address_request(packet.data[6:12], gateway.to_bytes(4), neighbour.to_bytes(4))
+        gateway_mac = packet.data[6:12]
+        frame = build_address_request(gateway_mac, gateway.to_bytes(4), neighbour.to_bytes(4))
         yield continue_in(FLOOD, frame, {NETWORK: packet.register(NETWORK)})

@@ -23,10 +23,10 @@ from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut, continue_in, t
 from vswitchctl.pipeline.registers import NETWORK, NEXT_MTU, ROUTER, TOO_LARGE
 from vswitchctl.pipeline.tables import MTU, ROUTE
 
+# The positions of two IPv4 header fields in a frame, and the flag MF (RFC 791 section 3.1).
 _FLAGS = ETHERNET + 6
 _CHECKSUM = ETHERNET + 10
 _MORE_FRAGMENTS = 0x20
-"""The positions of two IPv4 header fields in a frame, and the flag MF (RFC 791 section 3.1)."""
 
 
 def oversized_flows(router: SwitchNat, routing: SwitchRouter) -> Iterator[Flow]:
@@ -43,7 +43,8 @@ def report_mtu(packet: PacketIn) -> Iterator[PacketOut]:
     if ip is None or ip.version != 4:
         return
     quoted = _without_more_fragments(packet.data)
-    error = icmp_error(quoted, *PACKET_TOO_BIG[4], ip.dst_mac, ip.dst, packet.register(NEXT_MTU))
+    kind, code = PACKET_TOO_BIG[4]
+    error = icmp_error(quoted, kind, code, ip.dst_mac, ip.dst, packet.register(NEXT_MTU))
     if error is not None:
         # The error enters conntrack, so it needs a real ingress port. A hairpin packet no longer has one.
         yield continue_in(ROUTE, error, {ROUTER: packet.register(ROUTER)}, in_port=OFPP_LOCAL)
@@ -59,6 +60,7 @@ def _without_more_fragments(frame: bytes) -> bytes:
         return frame
     changed = bytearray(frame)
     changed[_FLAGS] ^= _MORE_FRAGMENTS
-    checksum = (int.from_bytes(frame[_CHECKSUM : _CHECKSUM + 2]) + (_MORE_FRAGMENTS << 8)) % 0xFFFF
+    old_checksum = int.from_bytes(frame[_CHECKSUM : _CHECKSUM + 2])
+    checksum = (old_checksum + (_MORE_FRAGMENTS << 8)) % 0xFFFF
     changed[_CHECKSUM : _CHECKSUM + 2] = checksum.to_bytes(2)
     return bytes(changed)

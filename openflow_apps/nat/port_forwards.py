@@ -26,9 +26,10 @@ from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_TARGET
 FORWARD = 100
 """The priority of a port forward's flows in the tables nat_in and nat_target."""
 
+# The other flow priorities in table nat_target. Each bit of a share adds its position to `COMBINE`.
 WITH_HELPER = 101
 COMBINE = 110
-"""The other flow priorities in table nat_target. Each bit of a share adds its position to `COMBINE`."""
+
 
 _NUMBER = Bits(f.METADATA, 0, 16, SCRATCH.name)
 """The position of the port forward in its router."""
@@ -72,7 +73,8 @@ def send_to_target(forward: ForwardNat, helper: Helper | None = None) -> Action:
 
 
 def _commit(target: tuple[int, int], helper: Helper | None = None) -> Action:
-    translation = nat("dst", 4, target[0], target[1] or None)
+    address, port = target
+    translation = nat("dst", 4, address, port or None)
     if helper is None:
         return ct(ZONE, table=NAT_IN_DONE, commit=True, translate=translation)
     return commit_with_helper(INBOUND, translation, helper)
@@ -83,7 +85,17 @@ def _keeps_port(target: tuple[int, int], helper: Helper) -> bool:
 
     The userspace datapath recognises FTP and TFTP by port number (get_alg_ctl_type in lib/conntrack.c).
     """
-    return target[1] in (0, helper.port)
+    _, port = target
+    return port in (0, helper.port)
+
+
+def _needs_helper(forward: ForwardNat, helper: Helper) -> bool:
+    """Check whether a port forward carries the helper's control connections to at least one target."""
+    if PROTOCOL_NUMBERS[helper.protocol] != forward.protocol:
+        return False
+    if not any(helper.port & mask == value for value, mask in forward.ports):
+        return False
+    return any(_keeps_port(target, helper) for target in forward.targets)
 
 
 def port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
@@ -95,18 +107,12 @@ def port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]
     actions = [*share, ct_clear(), load(ZONE, router.zone), send_to_target(forward)]
     for ports in forward.ports:
         yield flow(NAT_IN, FORWARD, {**match, destination: ports}, actions, cookie=mark)
-    helpers = [
-        helper
-        for helper in available_helpers(router)
-        if PROTOCOL_NUMBERS[helper.protocol] == forward.protocol
-        and any(helper.port & mask == value for value, mask in forward.ports)
-        and any(_keeps_port(target, helper) for target in forward.targets)
-    ]
+    helpers = [helper for helper in available_helpers(router) if _needs_helper(forward, helper)]
     for helper in helpers:
-        look_up, opening = helper_templates(
-            INBOUND, FORWARD, match, helper, [*share, send_to_target(forward, helper)]
-        )
-        yield from (look_up(mark, zone=router.zone), opening(mark))
+        commit = [*share, send_to_target(forward, helper)]
+        look_up, opening = helper_templates(INBOUND, FORWARD, match, helper, commit)
+        yield look_up(mark, zone=router.zone)
+        yield opening(mark)
     if share:
         yield from _target_flows(router, forward, helpers, mark)
 
@@ -133,9 +139,8 @@ def combining_flows(routers: Iterable[SwitchNat], mark: int) -> Iterator[Flow]:
     """
     widths = (_count_share_bits(forward) for router in routers for forward in router.forwards)
     for position in range(max(widths, default=0)):
-        port_bit, share_bit = (
-            Bits(bits.field, bits.offset + position, 1, bits.name) for bits in (_PORT_BITS, _SHARE)
-        )
+        port_bit = Bits(_PORT_BITS.field, _PORT_BITS.offset + position, 1, _PORT_BITS.name)
+        share_bit = Bits(_SHARE.field, _SHARE.offset + position, 1, _SHARE.name)
         for value in (0, 1):
             actions = [load(port_bit, 0), load(share_bit, 1 - value), resubmit(NAT_TARGET)]
             yield flow(NAT_TARGET, COMBINE + position, {port_bit: 1, share_bit: value}, actions, cookie=mark)

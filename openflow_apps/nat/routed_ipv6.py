@@ -27,7 +27,8 @@ def routed_ipv6_flows(router: SwitchNat, inner: SwitchRouter, outer: SwitchRoute
     """Yield the flows that hand the packets for a router's IPv6 prefixes from `outer` to that router."""
     mark = cookie(router.owner)
     for address, length in router.routed:
-        prefix = address, (1 << 128) - (1 << 128 - length)
+        host_bits = 128 - length
+        prefix = address, (1 << 128) - (1 << host_bits)
         match: Match = {ROUTER: router.outer, f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IPV6_DST: prefix}
         yield flow(ROUTE, PREFIX + length, match, [load(ROUTER, router.router), resubmit(ROUTE)], cookie=mark)
         forged: Match = {

@@ -13,7 +13,7 @@ from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
 from vswitchctl.pipeline.fields import (
@@ -53,13 +53,27 @@ from vswitchctl.pipeline.fields import (
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 from vswitchctl.runtime.memo import function_cache
 
+# The UDP ports of DHCP servers and clients (RFC 2131 section 4.1).
 DHCP_SERVER = 67
 DHCP_CLIENT = 68
-"""The UDP ports of DHCP servers and clients (RFC 2131 section 4.1)."""
+
+
+# The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2).
 DHCPV6_CLIENT = 546
 DHCPV6_SERVER = 547
-"""The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
+
+# The flow priorities of port security, from highest to lowest.
+# - `EXEMPT` allows authorised DHCP servers and routers.
+# - `GUARDED` blocks rogue DHCP servers and routers.
+# - `CHECKED` allows valid ARP and ND messages.
+# - `RESERVED` drops neighbour advertisements for reserved link-local addresses.
+# - `SELF_ASSIGNED` allows neighbour advertisements for self-assigned link-local addresses.
+# - `REFUSED` drops all remaining ARP and ND messages.
+# - `BPDU` drops spanning tree frames.
+# - `KNOWN` allows an endpoint's own source addresses.
+# - `NO_ADDRESS` lets an endpoint without an IP address obtain an address.
+# - `SPOOFED` drops all remaining IP packets.
 EXEMPT = 130
 GUARDED = 120
 CHECKED = 110
@@ -71,27 +85,14 @@ KNOWN = 100
 NO_ADDRESS = 90
 SPOOFED = 50
 DEFAULT = 0
-"""The flow priorities of port security, from highest to lowest.
 
-- `EXEMPT` allows authorised DHCP servers and routers.
-- `GUARDED` blocks rogue DHCP servers and routers.
-- `CHECKED` allows valid ARP and ND messages.
-- `RESERVED` drops neighbour advertisements for reserved link-local addresses.
-- `SELF_ASSIGNED` allows neighbour advertisements for self-assigned link-local addresses.
-- `REFUSED` drops all remaining ARP and ND messages.
-- `BPDU` drops spanning tree frames.
-- `KNOWN` allows an endpoint's own source addresses.
-- `NO_ADDRESS` lets an endpoint without an IP address obtain an address.
-- `SPOOFED` drops all remaining IP packets.
-"""
 
+# The priorities of the flows that check IPv6 link-local sources in table source_address.
+# `FROM_RESERVED` drops reserved addresses such as fe80::1. `FROM_SELF_ASSIGNED` allows an address that the
+# endpoint chose itself.
 FROM_RESERVED = 70
 FROM_SELF_ASSIGNED = 60
-"""The priorities of the flows that check IPv6 link-local sources in table source_address.
 
-`FROM_RESERVED` drops reserved addresses such as fe80::1. `FROM_SELF_ASSIGNED` allows an address that the
-endpoint chose itself.
-"""
 
 _ARP: Match = {ETH_TYPE: ETH_TYPE_ARP}
 _ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
@@ -185,7 +186,11 @@ Address = int | Var
 
 def _match_prefix(field: Field, address: Address, length: int) -> Match:
     """Match the first `length` bits of an address."""
-    return {field: (address, field.full >> field.bits - length << field.bits - length)} if length else {}
+    if not length:
+        return {}
+    host_bits = field.bits - length
+    mask = (field.full >> host_bits) << host_bits
+    return {field: (address, mask)}
 
 
 def _allow_arp(address: Address, length: int) -> Template:
@@ -257,28 +262,28 @@ def _source_templates(
     The templates expect the switch port, the MAC address and then the IP addresses.
     """
     next_table = SOURCE_ADDRESS if by_address else ARP_ND
-    exempt = (*(_DHCP if dhcp_server else ()), *(_ROUTER if router else ()))
-    return TemplateSet(
-        Template(PORT_SECURITY, KNOWN, _SENDER, goto=next_table),
-        *_allow_nd(_NS, ND_SLL, next_table),
-        *([] if by_address else [_allow_arp(0, 0), *_allow_nd(_NA, ND_TLL, next_table)]),
-        *(
-            Template(PORT_SECURITY, EXEMPT + offset, {**_SENDER, **match}, goto=next_table)
-            for match, offset in exempt
-        ),
-        *([_allow_arp(*PROBE)] if probes else []),
-        *(_allow_ipv6(*LINK_LOCAL, SELF_ASSIGNED, FROM_SELF_ASSIGNED) if chooses else []),
-        *(
-            template
-            for index, length in enumerate(ipv4)
-            for template in _allow_ipv4(Var(f"ipv4 {index}"), length)
-        ),
-        *(
-            template
-            for index, length in enumerate(ipv6)
-            for template in _allow_ipv6(Var(f"ipv6 {index}"), length)
-        ),
-    )
+    exempt: list[tuple[Match, int]] = []
+    if dhcp_server:
+        exempt += _DHCP
+    if router:
+        exempt += _ROUTER
+
+    templates = [Template(PORT_SECURITY, KNOWN, _SENDER, goto=next_table)]
+    templates += _allow_nd(_NS, ND_SLL, next_table)
+    if not by_address:
+        templates.append(_allow_arp(0, 0))
+        templates += _allow_nd(_NA, ND_TLL, next_table)
+    for match, offset in exempt:
+        templates.append(Template(PORT_SECURITY, EXEMPT + offset, {**_SENDER, **match}, goto=next_table))
+    if probes:
+        templates.append(_allow_arp(*PROBE))
+    if chooses:
+        templates += _allow_ipv6(*LINK_LOCAL, SELF_ASSIGNED, FROM_SELF_ASSIGNED)
+    for index, length in enumerate(ipv4):
+        templates += _allow_ipv4(Var(f"ipv4 {index}"), length)
+    for index, length in enumerate(ipv6):
+        templates += _allow_ipv6(Var(f"ipv6 {index}"), length)
+    return TemplateSet(*templates)
 
 
 VRRP = 112
@@ -307,24 +312,28 @@ _SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [record_
 
 def _shared_flows(owner: Owner, by_address: bool) -> Iterator[Flow]:
     mark = cookie(owner)
-    yield from (template(mark) for template in _SHARED)
-    yield from (
-        template(mark, learned=cookie(owner, LEARNED_RULE))
-        for template in (_SPANNING_TREE, *_DROP_AND_RECORD)
-    )
+    for template in _SHARED:
+        yield template(mark)
+    for template in (_SPANNING_TREE, *_DROP_AND_RECORD):
+        yield template(mark, learned=cookie(owner, LEARNED_RULE))
     if by_address:
-        yield from (template(mark) for template in _SHARED_ADDRESSES)
+        for template in _SHARED_ADDRESSES:
+            yield template(mark)
 
 
 def _port_flows(port: int, security: PortSecurity) -> Iterator[Entry]:
     mark = cookie(security.owner)
     for source in security.sources:
         probes = (0, 0) not in source.ipv4 and PROBE not in source.ipv4
-        any_link_local = not source.any_address and LINK_LOCAL not in source.ipv6
-        lengths = [tuple([length for _, length in prefixes]) for prefixes in (source.ipv4, source.ipv6)]
-        allowed = not source.any_address, security.dhcp_server, security.router, probes, any_link_local
+        by_address = not source.any_address
+        chooses = by_address and LINK_LOCAL not in source.ipv6
+        ipv4_lengths = tuple([length for _, length in source.ipv4])
+        ipv6_lengths = tuple([length for _, length in source.ipv6])
+        templates = _source_templates(
+            by_address, security.dhcp_server, security.router, probes, chooses, ipv4_lengths, ipv6_lengths
+        )
         addresses = [address for address, length in (*source.ipv4, *source.ipv6) if length]
-        yield from _source_templates(*allowed, *lengths).of(mark, port, source.mac, *addresses)
+        yield from templates.of(mark, port, source.mac, *addresses)
         for version, address in source.routers:
             yield _VRRP[version](mark, port=port, mac=source.mac, address=address)
 
@@ -343,7 +352,7 @@ class PortSecurityApp:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows that allow each port's own source addresses and drop all other sources."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the port security flows in groups, so that only changed ports are compiled again."""

@@ -11,9 +11,9 @@ from vswitchctl.pipeline.fields import ETH_SRC, IN_PORT
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import REFUSED_MACS
 
+# How many seconds a bridge remembers a blocked MAC address, and how many addresses it can remember.
 REFUSED_MAC_TIMEOUT = 300
 MAX_REFUSED_MACS = 256
-"""How many seconds a bridge remembers a blocked MAC address, and how many addresses it can remember."""
 
 
 def record_refused_mac() -> Action:

@@ -18,7 +18,7 @@ from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import Action, set_field, set_queue
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import (
@@ -41,22 +41,23 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The flow priorities in the QoS tables.
+# - `FLOOD_TO_SENDER` is for the copy of a flooded frame that would return to its sender.
+# - `MARKED` is for packets that get a DSCP value.
+# - `LIMITED` is for rate-limited packets.
 FLOOD_TO_SENDER = 110
 MARKED = 110
 LIMITED = 100
 DEFAULT = 0
-"""The flow priorities in the QoS tables.
 
-- `FLOOD_TO_SENDER` is for the copy of a flooded frame that would return to its sender.
-- `MARKED` is for packets that get a DSCP value.
-- `LIMITED` is for rate-limited packets.
-"""
 
-RATE_FROM, PACKETS_FROM, RATE_TO, PACKETS_TO = range(4)
-"""The indexes of a port's meters for outbound bits, outbound packets, inbound bits and inbound packets.
+# The indexes of a port's meters for outbound bits, outbound packets, inbound bits and inbound packets.
+# Do not change the indexes, because they are part of the OpenFlow meter IDs. Storm control uses 4 and above.
+RATE_FROM = 0
+PACKETS_FROM = 1
+RATE_TO = 2
+PACKETS_TO = 3
 
-Do not change the indexes, because they are part of the OpenFlow meter IDs. Storm control uses 4 and above.
-"""
 
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
@@ -67,10 +68,10 @@ _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"),
 @cache
 def _limit_template(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
     """Return the flow template that applies a switch port's rate limit and queue, if it has them."""
-    match: Match = {(IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT): Var("port")}
-    return Template(
-        table, LIMITED, match, _queue_actions(queued), goto, meter=Var("meter") if metered else None
-    )
+    port_field = IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT
+    match: Match = {port_field: Var("port")}
+    meter = Var("meter") if metered else None
+    return Template(table, LIMITED, match, _queue_actions(queued), goto, meter=meter)
 
 
 @cache
@@ -135,9 +136,8 @@ class _PortFlowBuilder:
         first_slot, second_slot = _used_slots(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
         if first_slot is not None:
             yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
-            yield self._metered(
-                _limit_template(QOS_TO, NEXT if second_slot is None else QOS_TO_PACKETS, True), first_slot
-            )
+            next_table = NEXT if second_slot is None else QOS_TO_PACKETS
+            yield self._metered(_limit_template(QOS_TO, next_table, True), first_slot)
         if second_slot is not None:
             yield self._metered(_limit_template(QOS_TO_PACKETS, NEXT, True), second_slot)
 
@@ -149,8 +149,10 @@ def _used_slots(
 
     The result always has two items. It is padded with None if the port has fewer than two limits.
     """
-    slots = [slot for limit, slot in ((rate, rate_slot), (packets, packets_slot)) if limit is not None]
-    return (slots[0] if slots else None), (slots[1] if len(slots) > 1 else None)
+    slot_for_packets = None if packets is None else packets_slot
+    if rate is None:
+        return slot_for_packets, None
+    return rate_slot, slot_for_packets
 
 
 @dataclass(frozen=True)
@@ -159,14 +161,19 @@ class Qos:
 
     name: str = "qos"
     tables: tuple[Table, ...] = (
-        *(QOS_FROM, QOS_FROM_PACKETS, STORM, UNKNOWN_STORM),
-        *(QOS_TO, QOS_TO_PACKETS, PUNT),
+        QOS_FROM,
+        QOS_FROM_PACKETS,
+        STORM,
+        UNKNOWN_STORM,
+        QOS_TO,
+        QOS_TO_PACKETS,
+        PUNT,
     )
     reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the QoS flows of one bridge."""
-        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Split the QoS flows into separately cached sets, so that unchanged ports are not recompiled."""

@@ -20,28 +20,24 @@ from vswitchctl.pipeline.punt import send_in_share
 from vswitchctl.pipeline.registers import NETWORK, ROUTED_FROM
 from vswitchctl.pipeline.tables import PUNT
 
+# The flow priorities in table punt, which limits each tenant's rate of packet-ins.
+# A routed packet counts against the tenant of its source network.
 BY_SENDER = 110
 BY_NETWORK = 100
 DEFAULT = 0
-"""The flow priorities in table punt, which limits each tenant's rate of packet-ins.
 
-A routed packet counts against the tenant of its source network.
-"""
 
+# A tenant's maximum number of packet-ins per second, and the burst size.
+# Linux limits ICMP messages to the same values (icmp_msgs_per_sec and icmp_msgs_burst in
+# Documentation/networking/ip-sysctl.rst).
 MAX_TENANT_RATE = 1000
 BURST = 50
-"""A tenant's maximum number of packet-ins per second, and the burst size.
 
-Linux limits ICMP messages to the same values (icmp_msgs_per_sec and icmp_msgs_burst in
-Documentation/networking/ip-sysctl.rst).
-"""
 
+# A bridge's total rate of packet-ins per second, and the minimum rate for each tenant.
+# The total rate is divided equally among the tenants of the bridge.
 BRIDGE_RATE = 4000
 MIN_TENANT_RATE = 100
-"""A bridge's total rate of packet-ins per second, and the minimum rate for each tenant.
-
-The total rate is divided equally among the tenants of the bridge.
-"""
 
 
 def share_parts(switch: Switch) -> Iterator[Part]:

@@ -19,22 +19,20 @@ from vswitchctl.pipeline.fields import ETH_DST, GROUP_BIT, IN_PORT
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
 
+# The flow priorities for rate-limited packets and for all other packets.
+# A broadcast also matches the multicast flow, so the broadcast flow has the higher priority `LIMITED` + 1.
 LIMITED = 100
 DEFAULT = 0
-"""The flow priorities for rate-limited packets and for all other packets.
 
-A broadcast also matches the multicast flow, so the broadcast flow has the higher priority `LIMITED` + 1.
-"""
 
 BROADCAST = 0xFFFFFFFFFFFF
 
+# The indexes of a port's storm control meters. Indexes 0 to 3 are used for rate limits.
+# Do not change these values, because they are part of the OpenFlow meter IDs.
 BROADCAST_SLOT = 4
 MULTICAST_SLOT = 5
 UNKNOWN_UNICAST_SLOT = 6
-"""The indexes of a port's storm control meters. Indexes 0 to 3 are used for rate limits.
 
-Do not change these values, because they are part of the OpenFlow meter IDs.
-"""
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
 _NO_OUTPUT_PORT: Match = {IN_PORT: Var("port"), OUT_PORT: 0}

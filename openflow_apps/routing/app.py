@@ -34,7 +34,7 @@ from vswitchctl.pipeline.actions import (
     move,
     set_field,
 )
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.ip import ETHERNET, version_of
@@ -65,14 +65,15 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The flow priorities in the OpenFlow table `gateway`.
+# A match on a known IP address overrides a match on only the gateway's MAC address.
 KNOWN_ADDRESS = 100
 TO_GATEWAY_MAC = 90
 DEFAULT = 0
-"""The flow priorities in the OpenFlow table `gateway`.
 
-A match on a known IP address overrides a match on only the gateway's MAC address.
-"""
 
+# The flow priorities in table route.
+# A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
 ECHO = 400
 OWN = 390
 TO_MARTIAN = 380
@@ -81,10 +82,7 @@ LINK_ONLY = 378
 EXPIRED = 370
 PREFIX = 100
 UNROUTABLE = 50
-"""The flow priorities in table route.
 
-A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
-"""
 
 OVERSIZED = 400
 """The priority of the flows in table mtu that drop oversized packets. It is higher than all routes."""
@@ -95,10 +93,7 @@ TTL = 64
 ROUTER_FLAG = 0x80000000
 """The Router flag of a neighbour advertisement (RFC 4861 section 4.4)."""
 
-MARTIANS = (
-    *("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"),
-    *("::/127", "fe80::/10", "ff00::/8"),
-)
+MARTIANS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/127", "fe80::/10", "ff00::/8")
 """A router never forwards packets from or to these prefixes (martian addresses).
 
 See RFC 1812 section 5.3.7, RFC 3927 section 2.7, and RFC 4291 sections 2.5.2, 2.5.3, 2.5.6 and 2.7.
@@ -268,7 +263,9 @@ def _send_icmp_error(
         return
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     source = b"".join(packet.register(word).to_bytes(4, "big") for word in words)
-    reply = icmp_error(packet.data, *kinds[version], packet.data[:6], source, mtu)
+    kind, code = kinds[version]
+    gateway_mac = packet.data[:6]
+    reply = icmp_error(packet.data, kind, code, gateway_mac, source, mtu)
     if reply is not None:
         yield continue_in(OUTPUT, reply, {NETWORK: packet.register(NETWORK), OUT_PORT: packet.in_port})
 
@@ -319,9 +316,11 @@ def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int
 def _match_prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Match]:
     address, length = prefix
     bits = _BITS[version]
-    mask = (1 << bits) - (1 << bits - length)
+    mask = (1 << bits) - (1 << (bits - length))
     match: Match = {ROUTER: router, f.ETH_TYPE: _IP[version]}
-    return PREFIX + length, {**match, _DST[version]: (address, mask)} if length else match
+    if length:
+        match = {**match, _DST[version]: (address, mask)}
+    return PREFIX + length, match
 
 
 def _enter_network(tag: int, gateway: int) -> list[Action]:
@@ -376,8 +375,14 @@ class Routing:
 
     name: str = "routing"
     tables: tuple[Table, ...] = (
-        *(GATEWAY, GATEWAY_ND, ROUTE, MTU, NEIGHBOUR),
-        *(FLOATING, FLOATING_LEARNED, FLOATING_KNOWN),
+        GATEWAY,
+        GATEWAY_ND,
+        ROUTE,
+        MTU,
+        NEIGHBOUR,
+        FLOATING,
+        FLOATING_LEARNED,
+        FLOATING_KNOWN,
     )
     reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes")
     answers: Mapping[int, Answer] = field(
@@ -390,7 +395,7 @@ class Routing:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of all routers on one bridge."""
-        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield separately cached sets of flows, so that adding a VM does not recompile its router."""
@@ -404,8 +409,12 @@ class Routing:
 
 
 def _shared_flows(owner: Owner, has_routers: bool) -> Iterator[Flow]:
-    for template in (_NOT_TO_GATEWAY, _ADVERTISE, *_DROP_INVALID) if has_routers else (_NOT_TO_GATEWAY,):
-        yield template(cookie(owner))
+    mark = cookie(owner)
+    yield _NOT_TO_GATEWAY(mark)
+    if has_routers:
+        yield _ADVERTISE(mark)
+        for template in _DROP_INVALID:
+            yield template(mark)
 
 
 def _next_hop_flows(hops: Sequence[NextHop], probes: Sequence[NextHopProbe]) -> Iterator[Flow]:
@@ -419,9 +428,10 @@ def _router_part(router: SwitchRouter) -> Part:
 
 
 def _router_flows(router: SwitchRouter) -> Iterator[Flow]:
-    versions_with_mtu = {
-        version for network in router.networks if network.mtu for version, _ in network.subnets
-    } | {route.version for route in router.routes if route.mtu}
+    versions_with_mtu = {route.version for route in router.routes if route.mtu}
+    for network in router.networks:
+        if network.mtu:
+            versions_with_mtu.update(version for version, _ in network.subnets)
     for network in router.networks:
         yield from _gateway_flows(network, router.number, versions_with_mtu)
     yield from _routing_table_flows(router)

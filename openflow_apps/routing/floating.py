@@ -32,12 +32,11 @@ from vswitchctl.pipeline.tables import (
     NEXT,
 )
 
+# The priorities of the flows that look up the MAC address of a virtual IP.
+# A flow for a single address overrides a flow for an address range.
 DECLARED = 100
 RANGE = 90
-"""The priorities of the flows that look up the MAC address of a virtual IP.
 
-A flow for a single address overrides a flow for an address range.
-"""
 
 UNDECLARED = 90
 """The priority of the fallback flow in table `neighbour`.
@@ -45,12 +44,11 @@ UNDECLARED = 90
 If no interface has a packet's destination as its fixed IP address, this flow looks for a matching virtual IP.
 """
 
+# The priorities of the flows that learn the MAC addresses of virtual IPs.
+# They rank above the gateway's default flows, and below its ARP and ND responders.
 TO_GATEWAY = 96
 ANNOUNCED = 95
-"""The priorities of the flows that learn the MAC addresses of virtual IPs.
 
-They rank above the gateway's default flows, and below its ARP and ND responders.
-"""
 
 MAX_LEARNED = 2048
 """The maximum number of flows for one MAC address in table floating_learned.
@@ -64,12 +62,12 @@ _BROADCAST = 0xFFFFFFFFFFFF
 class _AddressFields(NamedTuple):
     """The packet fields from which the switch learns the MAC address of a virtual IP.
 
-    The attribute `said` matches ARP packets or neighbour advertisements.
+    The attribute `announcement` matches ARP packets or neighbour advertisements.
     """
 
     ethertype: int
     destination: Field
-    said: Match
+    announcement: Match
     address: Field
     mac: Field
 
@@ -139,9 +137,8 @@ def floating_known_flows(owner: Owner) -> Iterator[Flow]:
 def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
     """Yield the flows that learn and look up the MAC addresses of one router's virtual IPs."""
     network_owners = {network.tag: network.owner for network in router.networks}
-    for tag, version in sorted(
-        {(floating_range.tag, floating_range.version) for floating_range in router.floating}
-    ):
+    tags_and_versions = {(floating_range.tag, floating_range.version) for floating_range in router.floating}
+    for tag, version in sorted(tags_and_versions):
         yield _NEIGHBOUR[version](cookie(network_owners[tag]), network=tag)
     for floating_range in router.floating:
         yield _lookup_flow(floating_range)
@@ -166,7 +163,8 @@ def _lookup_flow(floating_range: FloatingRange) -> Flow:
     }
     address, length = floating_range.prefix
     bits = _VERSIONS[floating_range.version].destination.bits
-    masks = address_words(NEXT_HOP_WORDS, floating_range.version, (1 << bits) - (1 << bits - length))
+    mask = (1 << bits) - (1 << (bits - length))
+    masks = address_words(NEXT_HOP_WORDS, floating_range.version, mask)
     values: Mapping[str, int] = address_words(NEXT_HOP_WORDS, floating_range.version, address)
     for word in NEXT_HOP_WORDS:
         if masks.get(word.name):
@@ -185,10 +183,10 @@ def source_flows(source: FloatingSource) -> Iterator[Flow]:
     version = _VERSIONS[source.version]
     address, length = source.prefix
     bits = version.address.bits
-    mask = (1 << bits) - (1 << bits - length)
+    mask = (1 << bits) - (1 << (bits - length))
     match: dict[Field | Bits, MatchValue] = {
         NETWORK: source.tag,
-        **version.said,
+        **version.announcement,
         version.address: (address, mask),
         version.mac: source.mac,
     }

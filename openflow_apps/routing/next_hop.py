@@ -33,30 +33,28 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The seconds until a learned MAC address becomes stale, and until an unused one is deleted.
+# The first value is REACHABLE_TIME from RFC 4861 section 10. The second is the usual ARP timeout of routers.
 REACHABLE_TIMEOUT = 30
 UNUSED_MAC_TIMEOUT = 14400
-"""The seconds until a learned MAC address becomes stale, and until an unused one is deleted.
 
-The first value is REACHABLE_TIME from RFC 4861 section 10. The second is the usual ARP timeout of routers.
-"""
 
+# The states of a next hop's entry in the neighbour cache.
+# Each value is also a flow priority, so a reachable entry overrides a stale entry.
 UNKNOWN = 0
 STALE = 1
 REACHABLE = 2
-"""The states of a next hop's entry in the neighbour cache.
 
-Each value is also a flow priority, so a reachable entry overrides a stale entry.
-"""
 
 KNOWN = 100
+
+# The priorities of the flows that learn a next hop's MAC address from ARP or neighbour discovery.
+# In table gateway, they override the gateway's normal flows.
 WITHOUT_MAC_OPTION = 123
 LEARN_FROM_REQUEST = 122
 LEARN_FROM_REPLY = 121
 LEARN_FROM_OTHER = 120
-"""The priorities of the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 
-In table gateway, they override the gateway's normal flows.
-"""
 
 _WORDS = {4: 1, 6: 4}
 
@@ -166,13 +164,15 @@ def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark:
 
     The flow also learns the next hop's MAC address from the request.
     """
-    return asked(mark, **_template_variables(hop), gateway_mac=hop.gateway[1], gateway=address)
+    _, gateway_mac = hop.gateway
+    return asked(mark, **_template_variables(hop), gateway_mac=gateway_mac, gateway=address)
 
 
 def reply_flow(hop: NextHop) -> Flow:
     """Return the flow that learns a next hop's MAC address from its ARP or ND replies."""
     learn_from_reply, _ = _LEARNING_TEMPLATES[hop.version]
-    return learn_from_reply(cookie(hop.owner), **_template_variables(hop), gateway_mac=hop.gateway[1])
+    _, gateway_mac = hop.gateway
+    return learn_from_reply(cookie(hop.owner), **_template_variables(hop), gateway_mac=gateway_mac)
 
 
 def learned_cookie(hop: NextHop) -> int:
@@ -202,9 +202,16 @@ def learn_and_reply_template(answer: Sequence[Action]) -> Template:
 def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[str, int]:
     """Split an IP address across 32-bit OpenFlow registers, and return the value of each register."""
     words = bits[: _WORDS[version]]
-    return {
-        word.name: address >> 32 * (len(words) - 1 - index) & 0xFFFFFFFF for index, word in enumerate(words)
-    }
+    values = {}
+    for index, word in enumerate(words):
+        shift = 32 * (len(words) - 1 - index)
+        values[word.name] = (address >> shift) & 0xFFFFFFFF
+    return values
+
+
+def _read_address(packet: PacketIn, words: tuple[Bits, ...], version: int) -> bytes:
+    """Return the IP address that `address_words` has split across registers."""
+    return b"".join(packet.register(word).to_bytes(4, "big") for word in words[: _WORDS[version]])
 
 
 def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
@@ -215,16 +222,12 @@ def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     version = version_of(packet.data)
     if version is None:
         return
-    address, target = (
-        b"".join(packet.register(word).to_bytes(4, "big") for word in words)
-        for words in (GATEWAY_WORDS, NEXT_HOP_WORDS)
-    )
+    gateway_mac = packet.data[6:12]
+    gateway = _read_address(packet, GATEWAY_WORDS, version)
+    target = _read_address(packet, NEXT_HOP_WORDS, version)
     registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.register(OUT_PORT)}
-    size = 4 * _WORDS[version]
     table = OUTPUT if registers[OUT_PORT] else FLOOD
-    yield continue_in(
-        table, build_address_request(packet.data[6:12], address[:size], target[:size]), registers
-    )
+    yield continue_in(table, build_address_request(gateway_mac, gateway, target), registers)
 
 
 @dataclass(frozen=True)
@@ -241,7 +244,9 @@ class NextHops:
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows for the next hops of one bridge."""
-        for template in _KNOWN if switch.next_hops else ():
+        if not switch.next_hops:
+            return
+        for template in _KNOWN:
             yield template(cookie(switch.owner))
         for hop in switch.next_hops:
             address, mac = hop.gateway

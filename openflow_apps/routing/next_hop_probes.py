@@ -46,12 +46,14 @@ def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
     For other next hops, the MAC learning flows already count the replies.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
-    return iter({flow.key: flow for flow in flows}.values())
+    distinct = {flow.key: flow for flow in flows}
+    return iter(distinct.values())
 
 
 def _counting_flow(probe: NextHopProbe) -> Flow:
     mark = cookie(probe.owner)
-    return _COUNT[probe.version](mark, network=probe.tag, gateway_mac=probe.gateway[1], address=probe.address)
+    _, gateway_mac = probe.gateway
+    return _COUNT[probe.version](mark, network=probe.tag, gateway_mac=gateway_mac, address=probe.address)
 
 
 def reply_flows(probe: NextHopProbe) -> Iterator[Flow]:

@@ -17,7 +17,7 @@ from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownAddress, Switch
 from vswitchctl.pipeline.actions import Action, in_port, load, move, set_field
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
 from vswitchctl.pipeline.fields import (
@@ -60,14 +60,12 @@ SOLICITED_OVERRIDE = 0x60000000
 TARGET_LINK_LAYER = 2
 """The type of the ND option that contains the target's MAC address (RFC 4861 section 4.6.1)."""
 
+# The flow priorities of ARP and ND suppression.
+# `MUST_FLOOD` is for requests that must not be suppressed, such as ARP probes. `KNOWN` is for requests for an
+# address that the topology declares.
 MUST_FLOOD = 110
 KNOWN = 100
 DEFAULT = 0
-"""The flow priorities of ARP and ND suppression.
-
-`MUST_FLOOD` is for requests that must not be suppressed, such as ARP probes. `KNOWN` is for requests for an
-address that the topology declares.
-"""
 
 
 def advertisement_fields(flags: int) -> list[Action]:
@@ -157,16 +155,18 @@ def _address_flows(address: KnownAddress) -> Iterator[Entry]:
     tag, version, ip, mac, ofport, owner = address
     if ofport is None:
         return _UNICAST_TEMPLATES[version].of(cookie(owner), tag, ip, mac)
-    return _REPLY_TEMPLATES[version].of(cookie(owner), tag, ip, mac, *((ofport,) if version == 4 else ()))
+    if version == 4:
+        return _REPLY_TEMPLATES[version].of(cookie(owner), tag, ip, mac, ofport)
+    return _REPLY_TEMPLATES[version].of(cookie(owner), tag, ip, mac)
 
 
 def _address_part(address: KnownAddress) -> Part:
     return Part((address.tag, address.version, address.address), (address,), _address_flows)
 
 
-def _shared_flows(owner: Owner, is_request: bool, versions: frozenset[int]) -> Iterator[Flow]:
+def _shared_flows(owner: Owner, has_endpoints: bool, versions: frozenset[int]) -> Iterator[Flow]:
     mark = cookie(owner)
-    if is_request:
+    if has_endpoints:
         yield _PASS(mark)
     if 4 in versions:
         yield _PROBE(mark)
@@ -185,7 +185,7 @@ class ArpNd:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the ARP and ND suppression flows of one bridge. A bridge without endpoints needs no flows."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the ARP and ND flows in groups, so that only changed addresses are compiled again."""

@@ -27,7 +27,7 @@ from vswitchctl.pipeline.actions import (
     load,
     resubmit,
 )
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import MatchValue, Template, TemplateSet, Var, flow
 from vswitchctl.pipeline.fields import (
@@ -56,16 +56,15 @@ from vswitchctl.pipeline.tables import (
 )
 from vswitchctl.runtime.memo import function_cache
 
+# The base flow priorities for MAC address lookup and flooding.
+# - `KNOWN` is for MAC addresses that the topology declares.
+# - `FLOODED` is for broadcast and multicast.
+# - `UNKNOWN` is for unknown unicast.
 KNOWN = 100
 FLOODED = 90
 UNKNOWN = 10
 DEFAULT = 0
-"""The base flow priorities for MAC address lookup and flooding.
 
-- `KNOWN` is for MAC addresses that the topology declares.
-- `FLOODED` is for broadcast and multicast.
-- `UNKNOWN` is for unknown unicast.
-"""
 
 MAX_PORTS_PER_FLOW = 900
 """The maximum number of output ports in one flow that floods frames.
@@ -123,9 +122,9 @@ def _limited_network_tags(port: SwitchPort, learning: Collection[int]) -> tuple[
     return tuple(membership.tag for membership in port.memberships if membership.tag in learning)
 
 
-def _compile_port(port: SwitchPort, counted: Sequence[int]) -> Iterator[Entry]:
+def _compile_port(port: SwitchPort, limited_tags: Sequence[int]) -> Iterator[Entry]:
     yield from port_flows(port)
-    for tag in counted:
+    for tag in limited_tags:
         if port.limits is not None:
             yield _LOOKUP_LIMITED(cookie(port.limits.owner), network=tag, port=port.ofport)
 
@@ -134,10 +133,8 @@ def _mac_flows(known: KnownMac) -> Iterator[Entry]:
     return _LOOKUP.of(cookie(known.owner), known.tag, known.mac, known.ofport)
 
 
-def _migrating_vm_flows(one: SentOn) -> Iterator[Flow]:
-    yield _LOOKUP_MIGRATING_VM(
-        cookie(one.owner), link=one.link, network=one.tag, mac=one.mac, port=one.ofport
-    )
+def _migrating_vm_flows(vm: SentOn) -> Iterator[Flow]:
+    yield _LOOKUP_MIGRATING_VM(cookie(vm.owner), link=vm.link, network=vm.tag, mac=vm.mac, port=vm.ofport)
 
 
 def _next_hop_flows(hop: NextHop) -> Iterator[Flow]:
@@ -222,14 +219,16 @@ def _flood_flows(
     If `mesh` is not 0, match only frames from the tunnel mesh with that ID. To avoid duplicates, `to` must
     then exclude the tunnels of that mesh (split horizon).
     """
-    parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
-    for part, start in enumerate(parts):
+    # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
+    end = max(len(to), 1) if mesh else len(to)
+    starts = range(0, end, MAX_PORTS_PER_FLOW)
+    for part, start in enumerate(starts):
         ports = to[start : start + MAX_PORTS_PER_FLOW]
         actions = [load(COPIED, 1)] if not copies.rejecting.isdisjoint(ports) else []
         for port in ports:
             limited = port in copies.limited or port in network.apart
             actions.append(_flood_action(port, copies.ways.get(port, OUTPUT), limited))
-        if part < len(parts) - 1:
+        if part < len(starts) - 1:
             actions += [load(OUT_PORT, 0), load(FLOOD_PART, part + 1), resubmit(FLOOD)]
         match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
         if mesh:
@@ -268,7 +267,7 @@ class L2:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the switching flows of one bridge."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each port, network and MAC address.
@@ -285,9 +284,8 @@ class L2:
         yield Parts([port for port in switch.ports if port.limits is None], _port_part)
         for port in switch.ports:
             if port.limits is not None:
-                yield Part(
-                    ("port", port.ofport), (port, _limited_network_tags(port, learning)), _compile_port
-                )
+                limited_tags = _limited_network_tags(port, learning)
+                yield Part(("port", port.ofport), (port, limited_tags), _compile_port)
         copies = _collect_flood_ports(switch.ports)
         for network in switch.networks:
             yield Part(("network", network.tag), (network, copies.of(network.flood)), _network_flows)

@@ -17,7 +17,7 @@ from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownMac, Membership, Switch, SwitchPort
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
-from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, GROUP_BIT, IN_PORT
@@ -25,18 +25,17 @@ from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
+# The flow priorities in table l2_learning, which checks a frame's source MAC address.
+# - `INVALID` is for multicast addresses.
+# - `DUPLICATE` is for an endpoint's address that arrives on the wrong port.
+# - `KNOWN` is for addresses that the topology declares.
+# - `UNKNOWN` is for addresses that the switch must learn.
 INVALID = 120
 DUPLICATE = 110
 KNOWN = 100
 UNKNOWN = 10
 DEFAULT = 0
-"""The flow priorities in table l2_learning, which checks a frame's source MAC address.
 
-- `INVALID` is for multicast addresses.
-- `DUPLICATE` is for an endpoint's address that arrives on the wrong port.
-- `KNOWN` is for addresses that the topology declares.
-- `UNKNOWN` is for addresses that the switch must learn.
-"""
 
 SINGLE_FLOW_LIMIT = 2
 """The `limit` of a learn action that should keep only one learned flow.
@@ -104,7 +103,7 @@ class Learning:
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows with learn actions. The switch itself adds the learned flows."""
-        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the MAC learning flows in sets that are cached separately.
@@ -126,18 +125,24 @@ class Learning:
                 yield Part(
                     ("gateway", network.tag), (network.owner, network.tag, network.gateway), _known_flows
                 )
-        attached = {
-            (port.ofport, membership.tag)
-            for port in switch.ports
-            if port.endpoint
-            for membership in port.memberships
-            if not membership.learn
-        }
+        attached = _endpoints_without_learning(switch)
         macs = [entry for entry in switch.macs if entry.tag in learning]
         yield Parts(macs, _known_part)
         for entry in macs:
             if (entry.ofport, entry.tag) in attached:
                 yield Part(("duplicate", entry.tag, entry.mac), (entry, ageing[entry.tag]), _duplicate_flows)
+
+
+def _endpoints_without_learning(switch: Switch) -> set[tuple[int, int]]:
+    """Return the port number and the network of each endpoint whose port learns no MAC addresses."""
+    attached = set()
+    for port in switch.ports:
+        if not port.endpoint:
+            continue
+        for membership in port.memberships:
+            if not membership.learn:
+                attached.add((port.ofport, membership.tag))
+    return attached
 
 
 def _shared_flows(owner: Owner) -> Iterator[Flow]:

@@ -57,13 +57,11 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
+# The priorities of the per-port flows.
+# `SPECIAL_FRAME` is for BPDUs and double-tagged frames. `KNOWN` is for a port's normal traffic.
 SPECIAL_FRAME = 110
 KNOWN = 100
 DEFAULT = 0
-"""The priorities of the per-port flows.
-
-`SPECIAL_FRAME` is for BPDUs and double-tagged frames. `KNOWN` is for a port's normal traffic.
-"""
 
 
 def _classify_template(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool = False) -> Template:
@@ -81,8 +79,8 @@ def _classify_template(tagged: bool, learn: bool, flood: bool, goto: Table, tunn
 
 
 _CLASSIFY_TUNNEL = {
-    shape: _classify_template(False, *shape, CT_FROM, tunnel=True)
-    for shape in product((False, True), (False, True))
+    (learn, flood): _classify_template(tagged=False, learn=learn, flood=flood, goto=CT_FROM, tunnel=True)
+    for learn, flood in product((False, True), (False, True))
 }
 
 _CLASSIFY_TAGGED = Template(
@@ -156,7 +154,12 @@ def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) 
 
     `after` is the next OpenFlow table for incoming frames.
     """
-    output_template = _OUTPUT_LAN if after is LAN_FROM else _OUTPUT_TAGGED if tagged else _OUTPUT_UNTAGGED
+    if after is LAN_FROM:
+        output_template = _OUTPUT_LAN
+    elif tagged:
+        output_template = _OUTPUT_TAGGED
+    else:
+        output_template = _OUTPUT_UNTAGGED
     return TemplateSet(_classify_template(tagged, learn, flood, after), output_template)
 
 
@@ -192,11 +195,11 @@ def _bpdu_flow(port: SwitchPort) -> Flow:
     """
     mark = cookie(port.owner)
     learned = cookie(port.owner, LEARNED_RULE)
-    untagged = next((membership for membership in port.memberships if membership.vid is None), None)
-    if untagged is None:
-        return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
-    template = _CLASSIFY_BPDU[untagged.learn, table_after_classify(port)]
-    return template(mark, port=port.ofport, learned=learned, network=untagged.tag)
+    for membership in port.memberships:
+        if membership.vid is None:
+            template = _CLASSIFY_BPDU[membership.learn, table_after_classify(port)]
+            return template(mark, port=port.ofport, learned=learned, network=membership.tag)
+    return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
 
 
 def port_flows(port: SwitchPort) -> Iterator[Entry]:

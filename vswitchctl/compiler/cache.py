@@ -64,6 +64,8 @@ def step(*inputs: Value[Any], compare: Comparison = False) -> Callable[[Callable
     return lambda function: Step(function, *inputs, compare=compare)
 
 
+# For speed, an entry of `Items` is a plain tuple of the function, its arguments and its result. The entry of
+# a group has the entries of its members as a fourth element.
 class Items:
     """A cache for individual items, such as ports, within one compile step.
 
@@ -161,7 +163,8 @@ class Cache:
     def _refresh(self, value: Value[Any]) -> None:
         if value not in self._recipes:
             self._recipes[value] = value.recipe()
-            for source in self._recipes[value][1]:
+            _, sources = self._recipes[value]
+            for source in sources:
                 self._readers[source].append(value)
         function, inputs = self._recipes[value]
         arguments = tuple(map(self.get, inputs))

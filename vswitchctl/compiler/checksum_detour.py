@@ -35,7 +35,8 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
 
     `end` is the name of the VM's interface. `owner` is the topology link to which the devices belong.
     """
-    port, inner = (device_name(topology, end, f"{bridge} {part}") for part in ("port", "inner"))
+    port = device_name(topology, end, f"{bridge} port")
+    inner = device_name(topology, end, f"{bridge} inner")
     ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, tx_checksum=False)
     first, second = sorted(ends, key=lambda veth_end: veth_end.name)
     return Detour(port, VethSpec(owner, first, second))
@@ -43,7 +44,9 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
 
 def find_detour(devices: NetlinkState, tap: str) -> VethSpec | None:
     """Return the veth pair through which a TAP device reaches Open vSwitch, or None if it has no detour."""
-    return devices.veths.get(devices.taps[tap].owner.text) if tap in devices.taps else None
+    if tap not in devices.taps:
+        return None
+    return devices.veths.get(devices.taps[tap].owner.text)
 
 
 def needs_detour(vif: Vif) -> bool:

@@ -94,18 +94,23 @@ def _meters(
     switches: Sequence[Switch], apps: Sequence[App]
 ) -> tuple[dict[str, dict[int, bytes]], dict[tuple[str, int], Owner]]:
     """Return the OpenFlow meters of each bridge, and the topology object that each meter serves."""
-    bridges = [(switch.name, compile_meters(switch, apps)) for switch in switches]
-    values = {bridge: {meter.id: meter.value for meter in meters} for bridge, meters in bridges}
-    return values, {(bridge, meter.id): meter.owner for bridge, meters in bridges for meter in meters}
+    values = {}
+    owners = {}
+    for switch in switches:
+        meters = compile_meters(switch, apps)
+        values[switch.name] = {meter.id: meter.value for meter in meters}
+        for meter in meters:
+            owners[switch.name, meter.id] = meter.owner
+    return values, owners
 
 
 @step(host_wiring, Collected(lambda name, hooks: {name: hooks.remarks}))
 def _remarks(wiring: Wiring, feature_remarks: Mapping[str, Mapping[Owner, Remark]]) -> dict[Owner, Remark]:
-    return {
-        owner: remark
-        for remarks in (*feature_remarks.values(), wiring.remarks)
-        for owner, remark in remarks.items()
-    }
+    merged: dict[Owner, Remark] = {}
+    for remarks in feature_remarks.values():
+        merged.update(remarks)
+    merged.update(wiring.remarks)
+    return merged
 
 
 _cookie_owners = Step(Owners, LAYOUT), Step(Owners, POLICY, RULE_PLACES)
@@ -220,9 +225,11 @@ class Compiler:
         self._compilations += 1
         if self._compilations % COMPILATIONS_PER_CLEARING == 0:
             clear_function_caches()
+        names = set(intent)
+        if keep in self._compilers:
+            names.add(keep)
         self._compilers = {
-            name: self._compilers.get(name) or TopologyCompiler(self._apps)
-            for name in sorted({*intent, *({keep} & self._compilers.keys())})
+            name: self._compilers.get(name) or TopologyCompiler(self._apps) for name in sorted(names)
         }
 
         def topologies() -> Iterator[tuple[TopologyCompiler, Stored]]:
@@ -233,12 +240,13 @@ class Compiler:
             begin("")
 
         cache = self._cache
-        needed = (
-            compiler.evaluate(host_wiring, stored, facts).ends
-            for compiler, stored in topologies()
-            if stored.topology.hosts
-        )
-        cache.set(TUNNEL_ENDS, tuple(sorted([*beside, *filter(None, needed)])))
+        tunnel_ends = list(beside)
+        for compiler, stored in topologies():
+            if stored.topology.hosts:
+                wiring = compiler.evaluate(host_wiring, stored, facts)
+                if wiring.ends:
+                    tunnel_ends.append(wiring.ends)
+        cache.set(TUNNEL_ENDS, tuple(sorted(tunnel_ends)))
         set_fields(cache, FACT_INPUTS, facts)
         ends = cache.get(TUNNEL_ENDS)
         host_results = cache.get(_host_results).items()
@@ -268,9 +276,9 @@ def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
     for name in _EMPTY_FIELDS.keys() - merged.keys():
         kind = type(_EMPTY_FIELDS[name])
         values = [getattr(part, name) for part in parts]
-        merged[name] = kind(
-            chain.from_iterable([value.items() for value in values] if kind is dict else values)
-        )
+        if kind is dict:
+            values = [value.items() for value in values]
+        merged[name] = kind(chain.from_iterable(values))
     return DesiredState(**merged)
 
 

@@ -16,6 +16,7 @@ from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_address, strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Namespace, Topology, Vm
 from vswitchctl.runtime.memo import function_cache
@@ -32,13 +33,14 @@ class Range(NamedTuple):
         """Check whether this prefix contains every address of the prefix `other`."""
         if self.version != other.version or self.length > other.length:
             return False
-        return not (self.address ^ other.address) >> _BITS[self.version] - self.length
+        host_bits = _BITS[self.version] - self.length
+        return self.address >> host_bits == other.address >> host_bits
 
     @property
     def mask(self) -> int:
         """Return the netmask of the prefix as an integer."""
         bits = _BITS[self.version]
-        return (1 << bits) - (1 << bits - self.length)
+        return (1 << bits) - (1 << (bits - self.length))
 
 
 _BITS = {4: 32, 6: 128}
@@ -47,15 +49,16 @@ _BITS = {4: 32, 6: 128}
 @function_cache(maxsize=1 << 16)
 def address_range(text: str) -> Range:
     """Parse a subnet such as '10.1.0.0/24' into a numeric prefix."""
-    address, _, length = text.partition("/")
+    ip, prefix_length = split_address(text)
     version, family = (6, AF_INET6) if ":" in text else (4, AF_INET)
-    number = int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
-    return Range(version, number, int(length or _BITS[version]))
+    without_scope, _, _ = ip.partition("%")
+    number = int.from_bytes(inet_pton(family, without_scope), "big")
+    return Range(version, number, _BITS[version] if prefix_length is None else prefix_length)
 
 
 def host_range(text: str) -> Range:
     """Return the /32 or /128 prefix of an interface address such as '10.1.0.11/24'."""
-    return address_range(text.partition("/")[0])
+    return address_range(strip_prefix_length(text))
 
 
 def mac_number(text: str) -> int:
@@ -65,8 +68,11 @@ def mac_number(text: str) -> int:
 
 def link_local(mac: int) -> Range:
     """Derive the IPv6 link-local address from a MAC address (EUI-64, RFC 4291, 2.5.6 and appendix A)."""
-    identifier = (mac >> 24 << 40 | 0xFFFE << 24 | mac & 0xFFFFFF) ^ 1 << 57
-    return Range(6, 0xFE80 << 112 | identifier, 128)
+    vendor = mac >> 24
+    device = mac & 0xFFFFFF
+    eui64 = (vendor << 40) | (0xFFFE << 24) | device
+    universal_bit = 1 << 57
+    return Range(6, (0xFE80 << 112) | (eui64 ^ universal_bit), 128)
 
 
 class Endpoint(NamedTuple):
@@ -97,7 +103,11 @@ def network_endpoints(items: Items, layout: Topology, index: NodeIndex) -> dict[
 
 
 def _member_endpoints(items: Items, topology: str, members: Sequence[NetworkEndpoint]) -> dict[str, Endpoint]:
-    return dict([items.get(member[:2], _named_endpoint, topology, *member) for member in members])
+    endpoints = {}
+    for node_name, name, node in members:
+        end, endpoint = items.get((node_name, name), _named_endpoint, topology, node_name, name, node)
+        endpoints[end] = endpoint
+    return endpoints
 
 
 @step(network_endpoints)
@@ -168,11 +178,9 @@ def exclusive_addresses(
 
     Each address is a pair of the IP version and the address as an integer.
     """
-    return tuple(
-        [
-            (prefix.version, prefix.address)
-            for prefix in addresses
-            if not shared
-            or not any(other_end != end and allowed.covers(prefix) for other_end, allowed in shared)
-        ]
-    )
+    exclusive = []
+    for prefix in addresses:
+        if shared and any(other_end != end and allowed.covers(prefix) for other_end, allowed in shared):
+            continue
+        exclusive.append((prefix.version, prefix.address))
+    return tuple(exclusive)

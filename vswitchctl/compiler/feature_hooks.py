@@ -151,7 +151,11 @@ class Collected(Value[dict[Key, T]]):
                     raise InternalError(f"feature '{name}' compiles '{key}', but another feature also does")
                 if value is not None:
                     steps[key] = value
-        return lambda *results: dict(zip(steps, results, strict=True)), tuple(steps.values())
+
+        def by_key(*results: T) -> dict[Key, T]:
+            return dict(zip(steps, results, strict=True))
+
+        return by_key, tuple(steps.values())
 
 
 Amendments = Mapping[Amendment[Draft], Any]
@@ -159,7 +163,12 @@ Amendments = Mapping[Amendment[Draft], Any]
 
 def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
     """Return a compile step that collects the selected `Amendment` hook from every feature."""
-    return Collected(lambda _, hooks: {hook: hook.data} if (hook := select(hooks)) else {})
+
+    def data_step(_feature: str, hooks: CompileHooks) -> dict[Amendment[Draft], Value[Any]]:
+        amendment = select(hooks)
+        return {amendment: amendment.data} if amendment else {}
+
+    return Collected(data_step)
 
 
 def amend(draft: Draft, amendments: Amendments[Draft]) -> None:

@@ -152,15 +152,14 @@ def limit_errors(
         if limit.kind not in kinds:
             continue
         amount, path = limit.measure(topology)
-        if amount <= limit.maximum or any(
-            amount <= limit.measure(version).amount for version in stored_versions()
-        ):
+        if amount <= limit.maximum:
+            continue
+        if any(amount <= limit.measure(version).amount for version in stored_versions()):
             continue
         place = place_in(sources, topology, path)
         match path:
             case ("routers", str(name), "forwards", int(index)):
-                place = place_of_source(
-                    sources.get(Section.ROUTERS.part(name, "forwards", index + 1), str(place))
-                )
+                forward = Section.ROUTERS.part(name, "forwards", index + 1)
+                place = place_of_source(sources.get(forward, str(place)))
         message = limit.message.format(amount=f"{amount:,}", limit=f"{limit.maximum:,}")
         yield Finding("error", place.file, place.line, path_text(path), message, limit.remedy)

@@ -17,6 +17,7 @@ from vswitchctl.runtime.memo import same
 
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
+"""The inputs of a part and its flows. This is a plain tuple, because every port has several."""
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
 """Maps a flow-generating function to the objects, such as ports, for which it is called."""
 
@@ -48,7 +49,7 @@ class _AppCompiler:
         self._reads = app.reads if isinstance(app, ReadingApp) else ALL_SWITCH_FIELDS
         # Remember the result of `isinstance`, because checking against a `Protocol` is slow.
         self._parted = app if isinstance(app, PartedApp) else None
-        self._read: Inputs = ()
+        self._last_inputs: Inputs = ()
         self._known: dict[Hashable, CachedPart] = {}
         self._removed_parts: dict[Hashable, CachedPart] = {}
         # Store names instead of `Part` objects, to avoid a reference cycle.
@@ -58,22 +59,25 @@ class _AppCompiler:
 
     def compile(self, switch: Switch) -> Mapping[Hashable, FlowTable]:
         inputs = tuple(getattr(switch, name) for name in self._reads)
-        if not self._read or not same(self._read, inputs):
-            parts = list(self._asked(switch, inputs))
-            count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
-            if self._known:
-                self._replace(*_diff_parts(self._single_part_names, self._items, parts), switch)
-            # Rebuild the flow cache if its size is wrong, as on the first run or with duplicate keys.
-            if len(self._known) != count:
-                self._replace(list(self._known), single(parts), switch)
-            self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
-            self._read, self._items = inputs, _group_items(parts)
+        if self._last_inputs and same(self._last_inputs, inputs):
+            return self._tables
+        parts = list(self._list_parts(switch, inputs))
+        count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
+        if self._known:
+            removed, added = _diff_parts(self._single_part_names, self._items, parts)
+            self._replace(removed, added, switch)
+        # Rebuild the flow cache if its size is wrong, as on the first run or with duplicate keys.
+        if len(self._known) != count:
+            self._replace(list(self._known), single(parts), switch)
+        self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
+        self._items = _group_items(parts)
+        self._last_inputs = inputs
         return self._tables
 
-    def _asked(self, switch: Switch, read: Inputs) -> Iterable[Part | Parts]:
+    def _list_parts(self, switch: Switch, inputs: Inputs) -> Iterable[Part | Parts]:
         if self._parted is not None:
             return self._parted.parts(switch)
-        return (Part("", read, lambda *_: self._app.compile(switch)),)
+        return (Part("", inputs, lambda *_: self._app.compile(switch)),)
 
     def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
         """Update the flow cache: remove the keys in `gone`, and add the entries in `coming`.
@@ -91,13 +95,15 @@ class _AppCompiler:
                 entry = self._removed_parts.get(name)
             if entry is None or entry[0] != inputs:
                 entry = inputs, self._build_table(build_flows(*inputs), switch)
-            cached[name], tables[name] = entry, entry[1]
+            cached[name] = entry
+            tables[name] = entry[1]
         # Cache the removed flows until the next update, in case they are added again.
         # A new port's flows are built for a preview, dropped, and needed again once the port exists.
-        removed = ((name, self._known.get(name)) for name in gone)
-        self._removed_parts = {
-            name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
-        }
+        self._removed_parts = {}
+        for name in gone:
+            entry = self._known.get(name)
+            if entry is not None and cached.get(name) is not entry:
+                self._removed_parts[name] = entry
         self._known = cached
         self._tables = tables
 
@@ -113,28 +119,28 @@ class _AppCompiler:
 
 
 def _diff_parts(
-    alone: Iterable[Hashable], items: Items, now: Iterable[Part | Parts]
+    old_single_names: Iterable[Hashable], old_items: Items, parts: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
     """Return the keys to remove from the flow cache, and the new entries to add.
 
     Unchanged objects, such as ports, keep their cached flows. Objects are compared by identity.
     """
-    removed = list(alone)
-    added = [part for part in now if isinstance(part, Part)]
-    new_items = _group_items(now)
-    for part in {**items, **new_items}:
-        old_by_id, new_by_id = map(
-            _by_identity, _strip_common_items(items.get(part, ()), new_items.get(part, ()))
-        )
-        removed += [
-            part(old_by_id[identity]).name for identity in filterfalse(new_by_id.__contains__, old_by_id)
-        ]
-        added += [part(new_by_id[identity]) for identity in filterfalse(old_by_id.__contains__, new_by_id)]
+    removed = list(old_single_names)
+    added = [part for part in parts if isinstance(part, Part)]
+    new_items = _group_items(parts)
+    for make_part in {**old_items, **new_items}:
+        old, new = _strip_common_items(old_items.get(make_part, ()), new_items.get(make_part, ()))
+        old_by_id = _by_identity(old)
+        new_by_id = _by_identity(new)
+        for identity in filterfalse(new_by_id.__contains__, old_by_id):
+            removed.append(make_part(old_by_id[identity]).name)
+        for identity in filterfalse(old_by_id.__contains__, new_by_id):
+            added.append(make_part(new_by_id[identity]))
     return removed, added
 
 
-def _group_items(asked: Iterable[Part | Parts]) -> Items:
-    return {group.part: group.items for group in asked if isinstance(group, Parts)}
+def _group_items(parts: Iterable[Part | Parts]) -> Items:
+    return {group.part: group.items for group in parts if isinstance(group, Parts)}
 
 
 def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:

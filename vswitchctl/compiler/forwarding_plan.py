@@ -67,12 +67,12 @@ def switch_paths(
 
     If several networks use the same switches and links in the same way, their paths are computed only once.
     """
-    further = defaultdict[str, set[str]](set)
+    extra_bridges = defaultdict[str, set[str]](set)
     for end, bridge in migrating:
         interface = layout.interface(end)
         if interface is not None:
-            further[interface.network].add(bridge)
-    shapes = {network: network_shape(links, network, further[network]) for network in layout.networks}
+            extra_bridges[interface.network].add(bridge)
+    shapes = {network: network_shape(links, network, extra_bridges[network]) for network in layout.networks}
     paths = {shape: items.get(shape, compute_paths, shape) for shape in set(shapes.values())}
     return {network: paths[shape] for network, shape in shapes.items()}
 
@@ -140,6 +140,7 @@ class ForwardingPlan:
             name: HOST_END.format(name) for name, node in uplinks.items() if node.shared_with_host
         }
         trunks = [(end, host) for end, host in self.host_ends.items() if uplinks[end].trunk]
+        # An uplink with a trunk and the host's port exchange untagged frames, so each maps to the other.
         self.natives = dict(trunks) | {host: end for end, host in trunks}
         self.links = links
         self.paths = {name: paths[name].with_attached(links.attached[name]) for name in topology.networks}

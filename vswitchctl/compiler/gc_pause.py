@@ -64,9 +64,10 @@ class _Pause:
                 gc.disable()
             self._running += 1
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_exception: object) -> None:
         try:  # Do not hold `self._lock` during garbage collection, because a finalizer could deadlock.
-            if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG:
+            new_objects, _, _ = gc.get_count()
+            if new_objects >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG:
                 self._freeze()
         finally:
             with self._lock:

@@ -23,15 +23,13 @@ def find_host_guard(
     exits = [found for stored in intent.values() for found in exits_on(stored, host)]
     if not exits and not any(names_by_acl(stored.topology) for stored in intent.values()):
         return HostGuard()
-    host_ports = [
-        address
-        for stored in intent.values()
-        for place, address in _host_port_addresses(stored.topology)
-        if is_here(place, host, stored.home)
-    ]
+    host_ports = _local_host_port_addresses(intent, host)
     addresses = [address for device in devices.values() for address in device.addresses]
-    own = {local for address in (*addresses, *host_ports) for local in _local_addresses(address)}
-    own.update(transit.host for found in exits for transit in found.transits)
+    own = set[AnyAddress]()
+    for address in (*addresses, *host_ports):
+        own.update(_local_addresses(address))
+    for found in exits:
+        own.update(transit.host for transit in found.transits)
     tunnel_ends = (text for stored in intent.values() for text in tunnel_addresses(stored.topology).values())
     site = read_site()
     peers = {ip_interface(text).ip for text in tunnel_ends} | site.cluster
@@ -46,16 +44,24 @@ def find_host_guard(
     )
 
 
+def _local_host_port_addresses(intent: Intent, host: str) -> list[str]:
+    addresses = []
+    for stored in intent.values():
+        for place, address in _host_port_addresses(stored.topology):
+            if is_here(place, host, stored.home):
+                addresses.append(address)
+    return addresses
+
+
 @derived(*PLACEMENT)
 def _host_port_addresses(topology: Topology) -> list[tuple[str | None, str]]:
     """Return the host and the address of each interface of a `host-port` node."""
-    return [
-        (placement(topology).get(name), address)
-        for name, node in topology.nodes.items()
-        if type(node) is HostPort
-        for interface in node.interfaces.values()
-        for address in interface.ip
-    ]
+    addresses: list[tuple[str | None, str]] = []
+    for name, node in topology.nodes.items():
+        if type(node) is HostPort:
+            for interface in node.interfaces.values():
+                addresses += [(placement(topology).get(name), address) for address in interface.ip]
+    return addresses
 
 
 def _local_addresses(text: str) -> Iterator[AnyAddress]:

@@ -15,8 +15,13 @@ SUBNET_REMEDY = "use another subnet for the network, or remove the host port"
 def overlapping_addresses(topology: Topology, devices: Mapping[str, Device]) -> dict[str, frozenset[str]]:
     """Return those addresses of the host's devices whose subnets overlap the subnet of a host port."""
     ports = [node for node in topology.nodes.values() if type(node) is HostPort]
-    wanted = [address for node in ports for interface in node.interfaces.values() for address in interface.ip]
-    found = {name: _overlapping(device.addresses, wanted) for name, device in devices.items() if wanted}
+    wanted: list[str] = []
+    for node in ports:
+        for interface in node.interfaces.values():
+            wanted += interface.ip
+    if not wanted:
+        return {}
+    found = {name: _overlapping(device.addresses, wanted) for name, device in devices.items()}
     return {name: addresses for name, addresses in found.items() if addresses}
 
 
@@ -37,9 +42,9 @@ def find_subnet_conflict(topology: Topology, end: str, devices: Mapping[str, Dev
 
 def _overlapping(addresses: Iterable[str], others: Iterable[str]) -> frozenset[str]:
     subnets = [ip_interface(other).network for other in others]
-    return frozenset(
-        address
-        for address in addresses
-        for own in (ip_interface(address).network,)
-        if any(own.version == subnet.version and own.overlaps(subnet) for subnet in subnets)
-    )
+    overlapping = set()
+    for address in addresses:
+        own = ip_interface(address).network
+        if any(own.version == subnet.version and own.overlaps(subnet) for subnet in subnets):
+            overlapping.add(address)
+    return frozenset(overlapping)

@@ -163,20 +163,25 @@ def device_facts(
     The result contains no data about VMs.
     """
     uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
-    names = {device for node in uplinks for device in node.interfaces}
-    shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}
-    bridges = linux_bridges & set(linux_bridge_devices(index_nodes(layout).infrastructure).values())
-    in_the_way = overlapping_addresses(local, devices)
+    names = set[str]()
+    shared = set[str]()
+    for node in uplinks:
+        names.update(node.interfaces)
+        if node.shared_with_host:
+            shared.update(node.interfaces)
+    declared_bridges = linux_bridge_devices(index_nodes(layout).infrastructure)
+    bridges = linux_bridges & set(declared_bridges.values())
+    overlapping = overlapping_addresses(local, devices)
+    # Omit the details that do not affect the wiring, so that their changes recompile nothing.
+    relevant_devices = {}
+    for name in ((shared | bridges) & devices.keys()) | overlapping.keys():
+        addresses = overlapping.get(name, frozenset())
+        relevant_devices[name] = devices[name]._replace(up=True, addresses=addresses, given=frozenset())
     return Facts(
         host=host,
         system_datapath=system_datapath,
         linux_bridges=bridges,
-        devices={
-            name: devices[name]._replace(
-                up=True, addresses=in_the_way.get(name, frozenset()), given=frozenset()
-            )
-            for name in ((shared | bridges) & devices.keys()) | in_the_way.keys()
-        },
+        devices=relevant_devices,
         moved=moved & names,
         used={device: use for device, use in uses.items() if device in names},
     )

@@ -77,12 +77,18 @@ def _network_view(
     switches: Mapping[str, str],
     endpoints: Mapping[str, Endpoint],
 ) -> _NetworkView:
-    shared = shared_ranges((end, endpoint.interface) for end, endpoint in endpoints.items()).get(network, ())
+    interfaces = ((end, endpoint.interface) for end, endpoint in endpoints.items())
+    shared = shared_ranges(interfaces).get(network, ())
     attached = {end: switch for end, switch in switches.items() if end in endpoints}
     hops = {switch: next_hop.get((bridge, switch), "") for switch in set(attached.values())}
     peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
     return _NetworkView(
-        tag, bridge in hops, shared, list(attached), [endpoints[end] for end in attached], peers
+        tag=tag,
+        has_local_endpoints=bridge in hops,
+        shared=shared,
+        ends=list(attached),
+        endpoints=[endpoints[end] for end in attached],
+        peers=peers,
     )
 
 
@@ -107,6 +113,7 @@ def mac_tables(
     """
     parts = defaultdict[str, list[MacTable]](list)
     for (bridge, network), view in views.items():
+        # Look up (bridge, neighbour) for every endpoint. `map` is faster than a loop.
         ofports = tuple(map(numbers.get, zip(repeat(bridge), view.peers)))
         direct_ofports = tuple(map(numbers.get, zip(repeat(bridge), view.ends)))
         parts[bridge].append(
@@ -136,15 +143,16 @@ def _network_table(
     needs_addresses = view.has_local_endpoints
     shared = view.shared
     rows = zip(view.ends, view.endpoints, view.peers, ofports, direct_ofports, strict=True)
-    return _merge(
-        [
-            items.get(
-                end, _endpoint_table, end, endpoint, peer == end, ofport, direct, tag, needs_addresses, shared
-            )
-            for end, endpoint, peer, ofport, direct in rows
-            if ofport is not None
-        ]
-    )
+    tables = []
+    for end, endpoint, peer, ofport, direct_ofport in rows:
+        if ofport is None:
+            continue
+        is_local = peer == end
+        table = items.get(
+            end, _endpoint_table, end, endpoint, is_local, ofport, direct_ofport, tag, needs_addresses, shared
+        )
+        tables.append(table)
+    return _merge(tables)
 
 
 def _endpoint_table(
@@ -166,13 +174,9 @@ def _endpoint_table(
     owner = endpoint.owner
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()
     local_ofport = ofport if is_local else None
-    return MacTable(
-        (KnownMac(tag, mac, ofport, owner),),
-        tuple(
-            [KnownAddress(tag, version, address, mac, local_ofport, owner) for version, address in addresses]
-        ),
-        () if is_local or direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),),
-    )
+    known = [KnownAddress(tag, version, address, mac, local_ofport, owner) for version, address in addresses]
+    sent_on = () if is_local or direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),)
+    return MacTable((KnownMac(tag, mac, ofport, owner),), tuple(known), sent_on)
 
 
 def _location_table(

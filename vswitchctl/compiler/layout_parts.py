@@ -65,19 +65,24 @@ def routing_layout(items: Items, layout: Topology, index: NodeIndex, links: Link
 
 
 def _possible_next_hops(members: Sequence[NetworkEndpoint], addresses: Set[int]) -> list[str]:
-    return [
-        name
-        for name, interface_name, node in members
-        if (interface := node.interfaces[interface_name]).allowed
-        or any(host_range(text).address in addresses for text in interface.ip)
-    ]
+    names = []
+    for name, interface_name, node in members:
+        interface = node.interfaces[interface_name]
+        if interface.allowed or any(host_range(text).address in addresses for text in interface.ip):
+            names.append(name)
+    return names
 
 
 def _nat_target_nodes(layout: Topology) -> Iterator[str]:
     for router in layout.routers.values():
-        forwarded = (split_port(layout, text)[0] for forward in router.forwards for text in forward.to)
-        for target in (*router.floating.values(), *forwarded):
-            yield from (split_end(end).node for end in inner_ends(layout, router, target))
+        targets = list(router.floating.values())
+        for forward in router.forwards:
+            for text in forward.to:
+                target, _ = split_port(layout, text)
+                targets.append(target)
+        for target in targets:
+            for end in inner_ends(layout, router, target):
+                yield split_end(end).node
 
 
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:

@@ -18,7 +18,16 @@ def learn_limit(topology: Topology, towards: str) -> int:
     if isinstance(node, Uplink | LinuxBridge):
         return node.learn_limit
     interface = topology.interface(towards)
-    return interface.learn_limit if interface is not None and has_undeclared_macs(topology, towards) else 0
+    if interface is None or not has_undeclared_macs(topology, towards):
+        return 0
+    return interface.learn_limit
+
+
+def _uplink_networks(uplink: Uplink) -> set[str]:
+    networks = set(uplink.trunk)
+    if uplink.network:
+        networks.add(uplink.network)
+    return networks
 
 
 def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[str, int]:
@@ -34,7 +43,7 @@ def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[
         if type(node) is LinuxBridge:
             limits[node.network] += node.learn_limit
         elif type(node) is Uplink:
-            for network in {*node.trunk, *([node.network] if node.network else [])}:
+            for network in _uplink_networks(node):
                 limits[network] += node.learn_limit
     return limits
 
@@ -47,5 +56,5 @@ def learning_networks(topology: Topology) -> frozenset[str]:
         if type(node) is LinuxBridge:
             networks.add(node.network)
         elif type(node) is Uplink:
-            networks.update(node.trunk, [node.network] if node.network else [])
+            networks.update(_uplink_networks(node))
     return frozenset(networks)

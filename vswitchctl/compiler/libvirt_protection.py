@@ -53,9 +53,8 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProt
     if vif.isolated and not interface.acls:
         yield LostProtection("libvirt's port isolation has no effect on Open vSwitch", acls)
     profile = topology.qos.get(interface.qos or "")
-    if vif.outbound and (
-        profile is None or profile.max_rate is None or profile.max_rate.way(inbound=False) is None
-    ):
+    max_rate = None if profile is None else profile.max_rate
+    if vif.outbound and (max_rate is None or max_rate.way(inbound=False) is None):
         yield LostProtection(
             "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
             (
@@ -73,7 +72,9 @@ def describe_losses(lost: Iterable[LostProtection]) -> str:
     losses = list(lost)
     if not losses:
         return ""
-    return f"{join_sentences(loss.what for loss in losses)}; {join_sentences(loss.remedy for loss in losses)}"
+    problems = join_sentences(loss.what for loss in losses)
+    remedies = join_sentences(loss.remedy for loss in losses)
+    return f"{problems}; {remedies}"
 
 
 def join_sentences(sentences: Iterable[str]) -> str:

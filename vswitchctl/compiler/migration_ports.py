@@ -27,4 +27,6 @@ def find_migration_bridges(
     ports = {(end, bridge) for bridge, end in wiring.ports if split_end(end).node in vms}
     linked_ports = {pair for link in topology.links for pair in link.ways if pair in ports}
     local_ends = {end for end, _ in linked_ports}
-    return frozenset(ports - linked_ports | {(end, bridge) for end, bridge in former if end in local_ends})
+    ports_of_remote_vms = ports - linked_ports
+    former_ports = {(end, bridge) for end, bridge in former if end in local_ends}
+    return frozenset(ports_of_remote_vms | former_ports)

@@ -18,11 +18,12 @@ class Owners(Mapping[int, Owner]):
     """Maps flow cookies to topology objects. It is built on first use, and any thread may read it."""
 
     def __init__(self, topology: Topology, places: Places = NO_PLACES) -> None:
-        self._of = topology, places
+        self._topology = topology
+        self._places = places
 
     @cached_property
     def _owners(self) -> dict[int, Owner]:
-        return owners_of(*self._of)
+        return owners_of(self._topology, self._places)
 
     def __getitem__(self, cookie: int) -> Owner:
         return self._owners[cookie]

@@ -10,18 +10,31 @@ def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
 
     One range needs at most 30 pairs.
     """
-    spans = sorted(tuple(int(bound) for bound in str(port).split("-")) for port in ports)
-    merged: list[list[int]] = []
-    for span in spans:
-        first = span[0]
-        last = span[-1]
-        if merged and first <= merged[-1][1]:
-            merged[-1][1] = max(last, merged[-1][1])
-        else:
-            merged.append([first, last])
-    for first, last in merged:
+    for first, last in _merge_ranges(ports):
         start = first
         while start <= last:
-            size = min(start & -start or 1 << 16, 1 << (last - start + 1).bit_length() - 1)
+            # A mask matches a block of ports whose size is a power of two that divides the first port.
+            largest_aligned = (start & -start) or 0x10000
+            remaining = last - start + 1
+            largest_fitting = 1 << (remaining.bit_length() - 1)
+            size = min(largest_aligned, largest_fitting)
             yield start, 0x10000 - size
             start += size
+
+
+def _merge_ranges(ports: Iterable[int | str]) -> list[tuple[int, int]]:
+    """Return the first and the last port of each range in order, and join the ranges that overlap."""
+    merged: list[tuple[int, int]] = []
+    for first, last in sorted(map(_parse_range, ports)):
+        if merged:
+            previous_first, previous_last = merged[-1]
+            if first <= previous_last:
+                merged[-1] = (previous_first, max(last, previous_last))
+                continue
+        merged.append((first, last))
+    return merged
+
+
+def _parse_range(port: int | str) -> tuple[int, int]:
+    bounds = [int(bound) for bound in str(port).split("-")]
+    return bounds[0], bounds[-1]

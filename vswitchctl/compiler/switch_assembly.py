@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
 from operator import attrgetter
 from typing import Any
 
@@ -77,7 +76,8 @@ def _on_bridge(values: _BridgeValues, bridge: str) -> dict[str, Any]:
 
 @step(Collected(lambda _, hooks: hooks.results))
 def _feature_results(results: _BridgeValues) -> dict[str, Mapping[str, Any]]:
-    return {bridge: _on_bridge(results, bridge) for bridge in set[str]().union(*results.values())}
+    bridges = set[str]().union(*results.values())
+    return {bridge: _on_bridge(results, bridge) for bridge in bridges}
 
 
 @step(forwarding_plan, compare=True)
@@ -130,5 +130,7 @@ def switches_for_flows(
 
     The result includes helper bridges that the topology does not declare.
     """
-    declared = (replace(switch, **_on_bridge(feature_fields, switch.name)) for switch in switches)
-    return *declared, *chain.from_iterable(extra.values())
+    complete = [replace(switch, **_on_bridge(feature_fields, switch.name)) for switch in switches]
+    for helpers in extra.values():
+        complete += helpers
+    return tuple(complete)

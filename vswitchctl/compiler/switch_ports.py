@@ -47,7 +47,8 @@ def pending_ports(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[Owner,
     A port may still be waiting for its OpenFlow port number, or attaching its device may be unsafe.
     """
     waiting = "Open vSwitch has not assigned an OpenFlow port number to port '{}' of bridge '{}'"
-    keys = (*wiring.ports.values(), *(ports.far for ports in wiring.vlans.values()))
+    keys = list(wiring.ports.values())
+    keys += [ports.far for ports in wiring.vlans.values()]
     reasons = {
         wiring.ovs.ports[key].owner: waiting.format(key.name, key.bridge)
         for key in keys
@@ -112,7 +113,10 @@ def _port_columns(
 
 def _expected_networks(plan: ForwardingPlan, peer: str) -> tuple[Membership, ...]:
     """Return the network settings of a port that is reserved for an incoming VM migration."""
-    return (end_membership(plan, peer, plan.ends[peer].interface.network),) if peer in plan.ends else ()
+    if peer not in plan.ends:
+        return ()
+    network = plan.ends[peer].interface.network
+    return (end_membership(plan, peer, network),)
 
 
 @step(ITEMS, _port_columns)
@@ -123,8 +127,8 @@ def switch_ports(items: Items, columns: Mapping[str, Sequence[Any]]) -> dict[str
     """
     rows = zip(*(columns[name] for name in SwitchPort._fields), strict=True)
     by_bridge = defaultdict[str, list[SwitchPort]](list)
-    for key, row in zip(zip(columns["bridge"], columns["ofport"], strict=True), rows, strict=True):
-        by_bridge[key[0]].append(items.get(key, _port, row))
+    for bridge, ofport, row in zip(columns["bridge"], columns["ofport"], rows, strict=True):
+        by_bridge[bridge].append(items.get((bridge, ofport), _port, row))
     return {bridge: tuple(sorted(ports, key=attrgetter("ofport"))) for bridge, ports in by_bridge.items()}
 
 

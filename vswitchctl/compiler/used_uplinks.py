@@ -49,8 +49,11 @@ def unattached_devices(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[st
     if not devices:
         return devices
     bridges = {name for name, spec in ovs.owned.bridges.items() if spec.datapath_type == "system"}
-    ports = (item for item in ovs.owned.ports.items() if item[0].bridge in bridges)
-    return devices.difference(*(spec.devices(key.name) for key, spec in ports))
+    attached = set[str]()
+    for key, spec in ovs.owned.ports.items():
+        if key.bridge in bridges:
+            attached.update(spec.devices(key.name))
+    return devices - attached
 
 
 def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict | None:

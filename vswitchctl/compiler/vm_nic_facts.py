@@ -59,12 +59,16 @@ def vm_facts(
     host = items.get(_Host, _Host, domains.silent, own_networks, netlink.foreign_bridges)
     for domain in domains.domains:
         taps = [locator.tap(interface.device) for interface in domain.interfaces]
-        vifs |= items.get(
-            (domain.uri, domain.uuid), _domain_vifs, host, domain, names[domain.name] == 1, taps
-        )
+        is_unique = names[domain.name] == 1
+        vifs |= items.get((domain.uri, domain.uuid), _domain_vifs, host, domain, is_unique, taps)
     identifiers = frozenset(names) | {domain.uuid for domain in domains.domains}
     problems = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
-    held = locator.held(libvirt_errors or next(iter(problems.values()))) if libvirt_errors or problems else {}
+    held = {}
+    if libvirt_errors:
+        held = locator.held(libvirt_errors)
+    elif problems:
+        first_problem = next(iter(problems.values()))
+        held = locator.held(first_problem)
     return VmFacts(
         vifs,
         identifiers,
@@ -126,13 +130,13 @@ def find_tap_mismatches(
     For example, the TAP devices of a starting VM exist before libvirt reports the VM. If the start fails,
     they disappear without a libvirt event.
     """
-    devices = {
-        interface.device: domain.uuid
-        for domain in domains.domains
-        if domain.active
-        for interface in domain.interfaces
-        if interface.type in TAP_INTERFACE_TYPES and interface.device
-    }
+    devices = {}
+    for domain in domains.domains:
+        if not domain.active:
+            continue
+        for interface in domain.interfaces:
+            if interface.type in TAP_INTERFACE_TYPES and interface.device:
+                devices[interface.device] = domain.uuid
     missing = {uuid for device, uuid in devices.items() if device not in netlink.taps}
     return frozenset(netlink.taps.keys() - devices.keys()), frozenset(missing)
 
@@ -162,13 +166,14 @@ def moved_taps(
     for device, tap in netlink.owned.taps.items():
         if device in ovs.foreign_ports:
             moved.add((device, ovs.foreign_ports[device]))
-        elif netlink.taps[device] and _current_bridge(netlink, device) not in (
-            "",
-            tap.former.partition(" ")[0],
-        ):
-            moved.add((device, tap.master))
+        elif netlink.taps[device]:
+            current = _current_bridge(netlink, device)
+            if current and current != without_settings(tap.former):
+                moved.add((device, tap.master))
     own_bridges = {network.bridge for network in domains.networks if is_ours(network.uuid)}
-    for domain in domains.domains if own_bridges else ():
+    if not own_bridges:
+        return frozenset(moved)
+    for domain in domains.domains:
         for nic in domain.interfaces:
             bridge = netlink.taps.get(nic.device, "")
             if bridge in own_bridges and bridge != nic.bridge:
@@ -185,7 +190,9 @@ def _current_bridge(netlink: ObservedNetlink, device: str) -> str:
     marked = netlink.owned.taps.get(device)
     name = netlink.taps[device]
     bridge = netlink.owned.linux_bridges.get(name)
-    return "" if marked is not None and bridge is not None and bridge.owner == marked.owner else name
+    if marked is not None and bridge is not None and bridge.owner == marked.owner:
+        return ""
+    return name
 
 
 class _Host(NamedTuple):
@@ -299,8 +306,10 @@ def _domain_vifs(host: _Host, domain: Domain, is_unique: bool, taps: list[_Tap |
             by_mac[interface.mac] = _vif(host, domain, interface, tap)
     vifs = {}
     for mac, vif in by_mac.items():
-        vifs[VifKey(domain.uuid, mac)] = vifs[VifKey(domain.name, mac)] = vif
-        if not is_unique:
+        vifs[VifKey(domain.uuid, mac)] = vif
+        if is_unique:
+            vifs[VifKey(domain.name, mac)] = vif
+        else:
             reason = f"several libvirt domains are named '{domain.name}'"
             vifs[VifKey(domain.name, mac)] = Vif(status="pending", reason=reason)
     return vifs
@@ -314,14 +323,11 @@ def _vif(host: _Host, domain: Domain, interface: DomainInterface, tap: _Tap | No
     if not domain.active:
         reason = f"VM '{domain.name}' is not running ({domain.state})"
     elif tap is None:
-        reason = (
-            (
-                f"VM '{domain.name}' is in state '{domain.state}', but the NIC's TAP device "
-                f"'{interface.device}' does not exist"
-            )
-            if interface.device
-            else f"VM '{domain.name}' is in state '{domain.state}', but the NIC has no TAP device"
-        )
+        if interface.device:
+            problem = f"the NIC's TAP device '{interface.device}' does not exist"
+        else:
+            problem = "the NIC has no TAP device"
+        reason = f"VM '{domain.name}' is in state '{domain.state}', but {problem}"
     elif domain.uri in host.silent and not tap.is_marked:
         # While libvirt is unreachable, do not trust the TAP name, which may now belong to another VM.
         return Vif(vm=domain.uuid, status="stale", reason=host.silent[domain.uri])
@@ -383,7 +389,13 @@ def _original_bridge(host: _Host, interface: DomainInterface, tap: _Tap) -> str:
         # libvirt and the kernel agree on the TAP device's bridge, so ignore any older saved name.
         return _with_settings(interface.bridge, interface.port)
     declared = interface.bridge if interface.bridge in host.foreign_bridges else ""
-    return _with_settings(tap.former.partition(" ")[0] or declared, interface.port)
+    return _with_settings(without_settings(tap.former) or declared, interface.port)
+
+
+def without_settings(text: str) -> str:
+    """Return the name of the bridge from the string '<bridge name> <port settings>'."""
+    bridge, _, _ = text.partition(" ")
+    return bridge
 
 
 def _with_settings(bridge: str, port: str) -> str:

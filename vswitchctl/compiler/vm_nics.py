@@ -39,7 +39,9 @@ def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
     """
     by_name = {name: domain for domain in domains.domains for name in (domain.name, domain.uuid)}
     networks = {(network.uri, network.name): network for network in domains.networks if is_ours(network.uuid)}
-    for name_or_uuid, node, entities in _vm_nodes(topology) if by_name else ():
+    if not by_name:
+        return
+    for name_or_uuid, node, entities in _vm_nodes(topology):
         domain = by_name.get(name_or_uuid)
         if domain is None:
             continue
@@ -51,11 +53,12 @@ def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
 
 @derived_index("nodes")
 def _vm_nodes(_: Topology, appended: Appended[list[_VmNode]]) -> list[_VmNode]:
-    return (appended.earlier or []) + [
-        (node.domain, node, {mac: interface_id(name, mac) for mac in node.nics})
-        for name, node in appended.entries
-        if type(node) is Vm
-    ]
+    vm_nodes = list(appended.earlier or [])
+    for name, node in appended.entries:
+        if type(node) is Vm:
+            entities = {mac: interface_id(name, mac) for mac in node.nics}
+            vm_nodes.append((node.domain, node, entities))
+    return vm_nodes
 
 
 @derived("nodes", versions=1, variants=1)

@@ -119,9 +119,12 @@ class WiringBuilder:
         self.vlan_links: list[tuple[Link, Owner]] = []
         self.vlans: dict[tuple[str, str], VlanPorts] = {}
         self.tagged = defaultdict[str, list[str]](list)
-        for end in (end for link in topology.links if link.kind == "vlan" for end in link.ends):
-            if topology.interface(end) is not None:
-                self.tagged[carrier_of(end)].append(end)
+        for link in topology.links:
+            if link.kind != "vlan":
+                continue
+            for end in link.ends:
+                if topology.interface(end) is not None:
+                    self.tagged[carrier_of(end)].append(end)
         # Enable checksum offload only if all bridges use the kernel datapath.
         # The userspace datapath does not fill in missing checksums.
         self.tx_checksum = all(

@@ -80,6 +80,7 @@ def add_links(builder: WiringBuilder, items: Items) -> None:
     tx_checksum = builder.tx_checksum
     for link in builder.topology.links:
         ends = link.ends
+        # This loop runs for every link after each change, and `split_end` takes several times as long.
         first = nodes[ends[0].partition(":")[0]]
         second = nodes[ends[1].partition(":")[0]]
         devices = items.get(ends, _namespace_link, topology, link, first, second, mtus, tx_checksum)
@@ -126,11 +127,12 @@ def _namespace_end(
 
 def _add_link(builder: WiringBuilder, link: Link) -> None:
     owner = Owner(builder.topology.name, Section.LINKS.id(link_name(link)))
-    for end in link.ends if builder.remarks else ():
-        missing = builder.remarks.get(Owner(builder.topology.name, Section.NODES.id(end)))
-        if missing is not None:
-            _report_missing_device(builder, link, owner, missing)
-            return
+    if builder.remarks:
+        for end in link.ends:
+            missing = builder.remarks.get(Owner(builder.topology.name, Section.NODES.id(end)))
+            if missing is not None:
+                _report_missing_device(builder, link, owner, missing)
+                return
     if any(_has_only_vlans(builder, end) for end in link.ends):
         return
     for end in link.ends:
@@ -139,6 +141,10 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
             builder.refuse(Section.INTERFACES.id(end), owner, f"{conflict}; {SUBNET_REMEDY}")
             builder.remarks[Owner(owner.topology, Section.INTERFACES.id(end))] = builder.remarks[owner]
             return
+    _add_link_devices(builder, link, owner)
+
+
+def _add_link_devices(builder: WiringBuilder, link: Link, owner: Owner) -> None:
     kind = link_kind(builder.topology, link, builder.facts)
     if kind == "uplink":
         add_uplink(builder, link, owner)
@@ -185,7 +191,7 @@ def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
         node = builder.topology.nodes[end]
-        master = node.device or end if isinstance(node, LinuxBridge) else None
+        master = (node.device or end) if isinstance(node, LinuxBridge) else None
         # Disable checksum offload on links from a Linux bridge to the userspace datapath.
         leads_to_ovs = master is not None and isinstance(builder.topology.nodes.get(other), Bridge)
         return VethEnd(

@@ -50,5 +50,7 @@ def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Ow
 def _add_linux_bridge(builder: WiringBuilder, name: str, node: LinuxBridge, owner: Owner) -> None:
     if not node.external:
         builder.netlink.linux_bridges[name] = LinuxBridgeSpec(owner, builder.mtus[node.network])
-    elif (device := node.device or name) not in builder.facts.linux_bridges:
+        return
+    device = node.device or name
+    if device not in builder.facts.linux_bridges:
         builder.remarks[owner] = Remark("pending", f"Linux bridge '{device}' does not exist yet")

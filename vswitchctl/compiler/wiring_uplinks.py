@@ -28,13 +28,10 @@ def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         if datapath == "system" and not node.through_host:
             devices = [KernelUplink(end, node, bridge_name, device) for device in node.interfaces]
             builder.uplinks += devices
-            conflicts = {
-                candidate.device: conflict
-                for candidate in devices
-                if (conflict := _find_conflict(builder, candidate)) is not None
-            }
+            conflicts = _find_conflicts(builder, devices)
             if conflicts:
-                builder.refuse(Section.NODES.id(end), owner, "; ".join(next(iter(conflicts.values()))))
+                first = next(iter(conflicts.values()))
+                builder.refuse(Section.NODES.id(end), owner, f"{first.what}; {first.remedy}")
             members = tuple(device for device in node.interfaces if device not in conflicts)
             if not members:
                 continue
@@ -46,23 +43,30 @@ def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
 
 
-def _find_conflict(builder: WiringBuilder, at: KernelUplink) -> UplinkConflict | None:
-    use = builder.facts.used.get(at.device)
-    return find_unsharing_conflict(at, builder.facts.moved) or (
-        None if use is None else find_uplink_conflict(at, use)
-    )
+def _find_conflicts(builder: WiringBuilder, uplinks: list[KernelUplink]) -> dict[str, UplinkConflict]:
+    """Map each NIC that must not join its bridge to the reason."""
+    conflicts = {}
+    for uplink in uplinks:
+        use = builder.facts.used.get(uplink.device)
+        conflict = find_unsharing_conflict(uplink, builder.facts.moved)
+        if conflict is None and use is not None:
+            conflict = find_uplink_conflict(uplink, use)
+        if conflict is not None:
+            conflicts[uplink.device] = conflict
+    return conflicts
 
 
-def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
+def _add_host_port(builder: WiringBuilder, uplink: KernelUplink) -> None:
     """Connect the host to a bridge with a veth pair, so that the host can share its NIC with VMs.
 
     Unlike an internal port, a veth pair keeps the host's IP addresses if the bridge is deleted.
     """
-    device = at.device
-    owner = Owner(builder.topology.name, Section.NODES.id(at.name))
+    device = uplink.device
+    owner = Owner(builder.topology.name, Section.NODES.id(uplink.name))
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500
-    names = host_port(device), host_port_peer(device)
-    first, second = (VethEnd(ROOT, name, mtu) for name in sorted(names))
-    builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
-    builder.netlink.host_ports[device] = HostPortSpec(owner, names[0])
-    builder.add_port(at.bridge, HOST_END.format(at.name), names[1], OvsPortSpec(owner))
+    host_side = host_port(device)
+    bridge_side = host_port_peer(device)
+    first, second = sorted([host_side, bridge_side])
+    builder.netlink.veths[owner.text] = VethSpec(owner, VethEnd(ROOT, first, mtu), VethEnd(ROOT, second, mtu))
+    builder.netlink.host_ports[device] = HostPortSpec(owner, host_side)
+    builder.add_port(uplink.bridge, HOST_END.format(uplink.name), bridge_side, OvsPortSpec(owner))

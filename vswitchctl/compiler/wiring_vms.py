@@ -20,7 +20,12 @@ from vswitchctl.compiler.libvirt_protection import (
     join_sentences,
     lost_protection,
 )
-from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy, names_other_network
+from vswitchctl.compiler.vm_nic_facts import (
+    BYPASS_REMEDY,
+    explain_unenforced_policy,
+    names_other_network,
+    without_settings,
+)
 from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder, datapath_type
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.entity_id import Section
@@ -69,11 +74,9 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
     builder.netlink = replace(fixed.netlink, taps={})
     builder.ovs = replace(fixed.ovs, ports=dict(fixed.ovs.ports))
     builder.detours = []
-    builder.ports, builder.remarks, builder.refused = (
-        dict(fixed.ports),
-        dict(fixed.remarks),
-        dict(fixed.refused),
-    )
+    builder.ports = dict(fixed.ports)
+    builder.remarks = dict(fixed.remarks)
+    builder.refused = dict(fixed.refused)
     # An unchanged object is faster to compare for each NIC than an equal one.
     host = items.get(
         _HostInputs, _HostInputs, settings, fixed.facts, fixed.mtus, fixed.tx_checksum, vms.admission
@@ -89,11 +92,8 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
         builder.refused.update(own.refused)
         builder.detours += own.detours
     if builder.detours:
-        builder.netlink = replace(
-            builder.netlink,
-            veths=fixed.netlink.veths
-            | {devices.pair.owner.text: devices.pair for devices in builder.detours},
-        )
+        detour_veths = {detour.pair.owner.text: detour.pair for detour in builder.detours}
+        builder.netlink = replace(builder.netlink, veths=fixed.netlink.veths | detour_veths)
     builder.vlans = {}
     for link, owner in fixed.vlan_links:
         _add_vlan(builder, link, owner)
@@ -115,7 +115,7 @@ def _list_nics(fixed: WiringBuilder) -> list[_Nic]:
     nics = []
     for link, owner in fixed.tap_links:
         for end, bridge in link.ways:
-            name, _, mac = end.partition(":")
+            name, mac = split_end(end)
             node = nodes[name]
             if type(node) is Vm:
                 key = VifKey(node.domain, mac)
@@ -141,7 +141,7 @@ def _bridge_after_release(vif: Vif, wanted: str) -> str:
 
     The daemon moves the device back to that bridge when it stops managing the device.
     """
-    is_unmoved = vif.master in ("", wanted, vif.linux_bridge.partition(" ")[0])
+    is_unmoved = vif.master in ("", wanted, without_settings(vif.linux_bridge))
     return vif.linux_bridge if is_unmoved else vif.master
 
 
@@ -157,7 +157,7 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
     if end in builder.coming and not vif.ours:
         return  # Skip a VM that runs elsewhere, even if a local VM has the same name.
     in_linux = isinstance(switch, LinuxBridge)
-    device = switch.device or bridge if isinstance(switch, LinuxBridge) else bridge
+    device = (switch.device or bridge) if isinstance(switch, LinuxBridge) else bridge
     if in_linux and not vif.device:
         vif = held or vif
     lost = "" if in_linux else _describe_lost_protection(builder, end, vif)
@@ -207,10 +207,11 @@ def _find_refusal(builder: WiringBuilder, end: str, vif: Vif, bridge: str) -> st
 
 def _describe_lost_protection(builder: WiringBuilder, end: str, vif: Vif) -> str:
     """Return a warning if a NIC uses libvirt features, such as filters, that Open vSwitch bypasses."""
-    descriptions = (
-        describe_losses(lost_protection(builder.topology, name, vif)) for name in (end, *builder.tagged[end])
-    )
-    return next(filter(None, descriptions), "")
+    for name in (end, *builder.tagged[end]):
+        description = describe_losses(lost_protection(builder.topology, name, vif))
+        if description:
+            return description
+    return ""
 
 
 def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
@@ -240,8 +241,8 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
     interface = builder.topology.interface(end)
-    node = builder.topology.nodes[split_end(end).node]
-    name = split_end(end).interface
+    node_name, name = split_end(end)
+    node = builder.topology.nodes[node_name]
     if interface is None or not isinstance(node, Vm):
         return
     remark = _nic_remark(builder, end, find_largest_mtu_network(node, name, builder.mtus), vif, lost)
@@ -260,20 +261,22 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: 
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost)))
     mtu_warning = "; ".join(describe_mtu_problem(vif.mtu, network, builder.mtus[network]) or ())
-    reason = join_sentences((vif.reason, mtu_warning, f"{lost} ({NEXT_START_WARNING})" if lost else ""))
+    protection_warning = f"{lost} ({NEXT_START_WARNING})" if lost else ""
+    reason = join_sentences((vif.reason, mtu_warning, protection_warning))
     return Remark("in-sync", reason) if reason else None
 
 
 def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
     """Attach a VM's TAP device to a Linux bridge, unless libvirt has already attached it there."""
     if vif.ovs_bridge:
-        ovs_bridge = vif.ovs_bridge.partition(" ")[0]
+        ovs_bridge = without_settings(vif.ovs_bridge)
         reason = (
             f"libvirt has attached the NIC's TAP device to Open vSwitch bridge '{ovs_bridge}'; link the "
             "interface to an Open vSwitch bridge instead of a Linux bridge"
         )
         return replace(vif, status="pending", reason=reason)
     former = _bridge_after_release(vif, bridge)
-    if not former.partition(" ")[0] == bridge == vif.master:
+    is_attached_by_libvirt = without_settings(former) == bridge and vif.master == bridge
+    if not is_attached_by_libvirt:
         builder.netlink.taps[vif.device] = TapSpec(owner, former, master=bridge)
     return vif

@@ -65,15 +65,17 @@ __all__ = [
 NICIRA = 0x00002320
 """The experimenter ID of the Nicira extensions (NX_VENDOR_ID)."""
 
+# The reserved port numbers of OpenFlow 1.4.1 section 7.2.1.
 OFPP_MAX = 0xFFFFFF00
 OFPP_IN_PORT = 0xFFFFFFF8
 OFPP_NORMAL = 0xFFFFFFFA
 OFPP_LOCAL = 0xFFFFFFFE
-"""The reserved port numbers of OpenFlow 1.4.1 section 7.2.1."""
+
 
 VID_PRESENT = 0x1000
 """The bit that shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
+# The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions.
 _OUTPUT = 0
 _PUSH_VLAN = 17
 _POP_VLAN = 18
@@ -96,7 +98,7 @@ _CLONE = 42
 _CT_CLEAR = 43
 _NAT = 36
 _CHECK_PKT_LARGER = 49
-"""The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions."""
+
 
 _DELETE_LEARNED = 2
 """The learn action's flag NX_LEARN_F_DELETE_LEARNED.
@@ -110,13 +112,12 @@ _USERDATA = 3
 Open vSwitch calls it NXAC2PT_USERDATA in ofp-actions.c.
 """
 
+# The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
+# Open vSwitch calls the flags NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN and NX_NAT_RANGE_PROTO_MIN.
 _NAT_IPV4 = 1
 _NAT_IPV6 = 4
 _NAT_PORT = 16
-"""The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
 
-Open vSwitch calls the flags NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN and NX_NAT_RANGE_PROTO_MIN.
-"""
 
 _NAT_IPV4_LAST = 2
 """The flag that shows that a NAT action contains the end of an IPv4 range (NX_NAT_RANGE_IPV4_MAX)."""
@@ -124,9 +125,10 @@ _NAT_IPV4_LAST = 2
 _NAT_PERSISTENT = 4
 """The flag NX_NAT_F_PERSISTENT, which gives a client the same NAT address for all destinations."""
 
+# The flags of the ct action (NX_CT_F_COMMIT and NX_CT_F_FORCE).
 _CT_COMMIT = 1
 _CT_FORCE = 2
-"""The flags of the ct action (NX_CT_F_COMMIT and NX_CT_F_FORCE)."""
+
 
 _NO_RECIRCULATION = 0xFF
 """The table number for a ct action that does not recirculate the packet (NX_CT_RECIRC_NONE)."""
@@ -187,12 +189,18 @@ def _bit_range(target: Target) -> tuple[Field, int, int]:
     """
     if isinstance(target, Bits):
         return target.field, target.offset, target.width
-    return target, 0, 12 if target is VLAN_VID else target.bits
+    width = 12 if target is VLAN_VID else target.bits
+    return target, 0, width
+
+
+def _encode_range(bits: Bits) -> bytes:
+    """Encode the offset and the width of a bit range as the field `ofs_nbits` of a Nicira action."""
+    return _u16((bits.offset << 6) | (bits.width - 1))
 
 
 def load(bits: Bits, value: int | Var) -> Action:
     """Load a value into register bits. Inside a `ct` action, the target can be ct_mark or ct_label."""
-    ofs_nbits = _u16(bits.offset << 6 | bits.width - 1)
+    ofs_nbits = _encode_range(bits)
     loaded = number(8, value, limit=(1 << bits.width) - 1)
     return Action(
         "load",
@@ -213,8 +221,8 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
 
     The default is the width of the narrower field. Raises InternalError if either field is too narrow.
     """
-    (from_field, from_offset, from_width) = _bit_range(src)
-    (to_field, to_offset, to_width) = _bit_range(dst)
+    from_field, from_offset, from_width = _bit_range(src)
+    to_field, to_offset, to_width = _bit_range(dst)
     width = min(from_width, to_width) if n_bits is None else n_bits
     if width > min(from_width, to_width):
         raise InternalError(
@@ -249,7 +257,7 @@ def clear_in_port() -> Action:
 
 def output_reg(bits: Bits) -> Action:
     """Send the packet to the port whose number is in the given register bits."""
-    body = _u16(bits.offset << 6 | bits.width - 1) + _u32(bits.field.action_header) + bytes(8)
+    body = _encode_range(bits) + _u32(bits.field.action_header) + bytes(8)
     return Action("output_reg", _encode_nicira(_OUTPUT_REG, body), frozenset({"output"}))
 
 
@@ -319,14 +327,16 @@ def ct(
             "a ct action needs the 'commit' flag to use 'exec', 'force' or a conntrack helper"
         )
     if isinstance(zone, Bits):
-        source: tuple[Part, ...] = (_u32(zone.field.action_header), _u16(zone.offset << 6 | zone.width - 1))
+        source: tuple[Part, ...] = (_u32(zone.field.action_header), _encode_range(zone))
     else:
         source = (_u32(0), *number(2, zone, limit=0xFFFF))
     next_table = bytes([_NO_RECIRCULATION if table is None else table.id])
-    inner = [part for action in (*([translate] if translate else []), *execute) for part in action.parts]
+    nested = [translate, *execute] if translate else execute
+    inner = [part for action in nested for part in action.parts]
     flags = (_CT_COMMIT if commit else 0) | (_CT_FORCE if force else 0)
     parts = _encode_nicira(_CT, _u16(flags), *source, next_table, bytes(3), _u16(helper), *inner)
-    return Action("ct", parts, frozenset({"ct"}).union(*(action.sets for action in execute)), table)
+    sets = frozenset({"ct"}).union(*(action.sets for action in execute))
+    return Action("ct", parts, sets, table)
 
 
 def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> Action:
@@ -335,14 +345,14 @@ def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> A
     Set `end` to 'src' for source NAT or to 'dst' for destination NAT. The port is optional.
     """
     length, present = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
-    flags = _u16({"src": 1, "dst": 2}[end], present | (0 if port is None else _NAT_PORT))
-    port_parts = () if port is None else number(2, port, limit=0xFFFF)
-    return Action(
-        "nat",
-        _encode_nicira(
-            _NAT, bytes(2), flags, *number(length, address, limit=(1 << 8 * length) - 1), *port_parts
-        ),
-    )
+    direction = {"src": 1, "dst": 2}[end]
+    port_parts: tuple[Part, ...] = ()
+    if port is not None:
+        present |= _NAT_PORT
+        port_parts = number(2, port, limit=0xFFFF)
+    address_parts = number(length, address, limit=(1 << (8 * length)) - 1)
+    flags = _u16(direction, present)
+    return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *address_parts, *port_parts))
 
 
 def translate_as_before() -> Action:
@@ -353,7 +363,7 @@ def translate_as_before() -> Action:
 def nat_pool(first: int | Var, last: int | Var) -> Action:
     """Return a source NAT action that selects an IPv4 address between `first` and `last`."""
     flags = _u16(1 | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
-    addresses = (part for address in (first, last) for part in number(4, address, limit=0xFFFFFFFF))
+    addresses = number(4, first, limit=0xFFFFFFFF) + number(4, last, limit=0xFFFFFFFF)
     return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *addresses))
 
 
@@ -375,14 +385,14 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
     return Action("check_pkt_larger", _encode_nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
 
 
+# The input and the algorithm of a multipath action (NX_HASH_FIELDS_NW_SRC and NX_MP_ALG_MODULO_N).
 _HASH_NW_SRC = 4
 _MODULO_N = 0
-"""The input and the algorithm of a multipath action (NX_HASH_FIELDS_NW_SRC and NX_MP_ALG_MODULO_N)."""
 
 
 def hash_source_address(count: int, into: Bits) -> Action:
     """Store a hash of the source IP address in `into`, as a number below `count` (multipath)."""
-    body = _u16(_HASH_NW_SRC, 0, 0, _MODULO_N, count - 1) + bytes(6) + _u16(into.offset << 6 | into.width - 1)
+    body = _u16(_HASH_NW_SRC, 0, 0, _MODULO_N, count - 1) + bytes(6) + _encode_range(into)
     parts = _encode_nicira(_MULTIPATH, body, _u32(into.field.action_header))
     return Action("multipath", parts, frozenset({into.name}))
 
@@ -463,22 +473,20 @@ class Spec:
     sets: str | None = None
 
 
+# The flags in the header of a learn action's flow_mod_spec. See ovs-actions(7).
+# - `_FROM_VALUE` means that the source is a constant instead of a packet field.
+# - `_TO_LOAD` adds a load action to the learned flow.
+# - `_TO_OUTPUT` adds an output action to the learned flow.
 _FROM_VALUE = 1 << 13
 _TO_LOAD = 1 << 11
 _TO_OUTPUT = 2 << 11
-"""The flags in the header of a learn action's flow_mod_spec. See ovs-actions(7).
-
-- `_FROM_VALUE` means that the source is a constant instead of a packet field.
-- `_TO_LOAD` adds a load action to the learned flow.
-- `_TO_OUTPUT` adds an output action to the learned flow.
-"""
 
 
 def _encode_spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
     field, offset, width = _bit_range(dst)
     target = _u32(field.action_header) + _u16(offset)
     if isinstance(src, int | Var):
-        length = -(-width // 16) * 2
+        length = (width + 15) // 16 * 2  # A constant fills whole 16-bit words.
         return (_u16(width | kind | _FROM_VALUE), *number(length, src, limit=(1 << width) - 1), target)
     from_field, from_offset, from_width = _bit_range(src)
     if from_width != width:
@@ -516,9 +524,9 @@ def output_spec(src: Target) -> Spec:
 
 def _check_specs(table: Table, specs: Sequence[Spec]) -> None:
     for spec in specs:
-        if (spec.matches and spec.matches not in table.matches) or (
-            spec.sets and spec.sets not in table.sets
-        ):
+        is_wrong_match = spec.matches and spec.matches not in table.matches
+        is_wrong_action = spec.sets and spec.sets not in table.sets
+        if is_wrong_match or is_wrong_action:
             raise InternalError(
                 f"table '{table.name}' does not allow learned flows to use field "
                 f"'{spec.matches or spec.sets}'"
@@ -560,11 +568,9 @@ def learn(
 
 def names(actions: Sequence[Action]) -> tuple[str, ...]:
     """Return the names of the template variables in the actions, in order of appearance."""
-    names_in_order = (
-        term.var
-        for action in actions
-        for part in action.parts
-        if isinstance(part, Number)
-        for term in part.terms
-    )
+    names_in_order = []
+    for action in actions:
+        for part in action.parts:
+            if isinstance(part, Number):
+                names_in_order += [term.var for term in part.terms]
     return tuple(dict.fromkeys(names_in_order))

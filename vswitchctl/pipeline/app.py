@@ -82,6 +82,12 @@ def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
             yield group
 
 
+def flows_of_parts(parts: Iterable[Part | Parts]) -> Iterator[Entry]:
+    """Yield the flows of all parts, without caching them."""
+    for part in single(parts):
+        yield from part.make(*part.inputs)
+
+
 @runtime_checkable
 class ReadingApp(App, Protocol):
     """A plugin that declares which bridge settings its flows depend on.
@@ -145,15 +151,16 @@ def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
     """
     tables = dict(BY_ID)
     for app in apps:
-        if any(table.stage for table in app.tables):
-            for table in app.tables:
-                for existing in tables.values():
-                    if existing != table and (existing.name == table.name or existing.id == table.id):
-                        raise InternalError(
-                            f"app '{app.name}' cannot add table {table.id} '{table.name}', because table "
-                            f"{existing.id} '{existing.name}' has the same name or number"
-                        )
-                tables[table.id] = table
+        if not any(table.stage for table in app.tables):
+            continue
+        for table in app.tables:
+            for existing in tables.values():
+                if existing != table and (existing.name == table.name or existing.id == table.id):
+                    raise InternalError(
+                        f"app '{app.name}' cannot add table {table.id} '{table.name}', because table "
+                        f"{existing.id} '{existing.name}' has the same name or number"
+                    )
+            tables[table.id] = table
     return dict(sorted(tables.items()))
 
 

@@ -25,7 +25,9 @@ _WORD: Final = 0xFFFFFFFF
 
 def count_shares(targets: int) -> int:
     """Return the number of shares for this many targets. The result is a power of two."""
-    return max(MIN_SHARES, 1 << (targets - 1).bit_length()) if targets > 1 else 1
+    if targets <= 1:
+        return 1
+    return max(MIN_SHARES, 1 << (targets - 1).bit_length())
 
 
 def address_share(address: str, shares: int) -> int:
@@ -35,12 +37,13 @@ def address_share(address: str, shares: int) -> int:
     releases (jhash_bytes in lib/jhash.c).
     """
     start = 0xDEADBEEF + 4
-    words = [start + int.from_bytes(IPv4Address(address).packed, sys.byteorder) & _WORD, start, start]
+    key = int.from_bytes(IPv4Address(address).packed, sys.byteorder)
+    words = [(start + key) & _WORD, start, start]
     for step, distance in enumerate((14, 11, 25, 16, 4, 14, 24)):
         source = words[(step + 1) % 3]
         changed = (step + 2) % 3
-        rotated = source << distance | source >> 32 - distance
-        words[changed] = (words[changed] ^ source) - rotated & _WORD
+        rotated = (source << distance) | (source >> (32 - distance))
+        words[changed] = ((words[changed] ^ source) - rotated) & _WORD
     return words[2] % shares
 
 

@@ -76,7 +76,8 @@ def parse_connection(line: str) -> Connection:
     match = _LINE.fullmatch(line)
     if match is None:
         raise ValueError(f"cannot parse this line as a conntrack entry: {line[:200]!r}")
-    return Connection(match[1], _parse_tuple(match[2]), _parse_tuple(match[3]), *_parse_attributes(match[4]))
+    protocol, original, answer, rest = match.groups()
+    return Connection(protocol, _parse_tuple(original), _parse_tuple(answer), *_parse_attributes(rest))
 
 
 @function_cache(maxsize=1024)
@@ -95,8 +96,17 @@ def _parse_attributes(text: str) -> _Attributes:
     )
 
 
+def _parse_pairs(text: str) -> dict[str, str]:
+    """Parse a list such as 'src=10.1.0.11,sport=80'."""
+    values = {}
+    for pair in text.split(","):
+        name, _, value = pair.partition("=")
+        values[name] = value
+    return values
+
+
 def _parse_tuple(text: str) -> Ends:
-    values = dict(pair.partition("=")[::2] for pair in text.split(","))
+    values = _parse_pairs(text)
     icmp = None
     if "type" in values:
         icmp = (
@@ -137,7 +147,7 @@ def _parse_state(protoinfo: str) -> str:
     """
     if not protoinfo:
         return ""
-    values = dict(pair.partition("=")[::2] for pair in protoinfo[1:-1].split(","))
+    values = _parse_pairs(protoinfo[1:-1])
     names = ("state", "state_orig", "state_reply")
     states = list(dict.fromkeys(values[name] for name in names if name in values))
     for state in states:

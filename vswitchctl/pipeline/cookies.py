@@ -17,7 +17,7 @@ from typing import NamedTuple
 from vswitchctl.errors import InternalError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import place_in_list
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.intent import Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
@@ -134,9 +134,8 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
     """Yield every ACL rule with its cookie, in the order of the topology file."""
     for name, rules in topology.acls.items():
         owner = Owner(topology.name, Section.ACLS.id(name))
-        for number, (rule, place) in enumerate(
-            zip(rules, rule_sequence_numbers(topology.acls, places, name), strict=True), 1
-        ):
+        sequence_numbers = rule_sequence_numbers(topology.acls, places, name)
+        for number, (rule, place) in enumerate(zip(rules, sequence_numbers, strict=True), 1):
             yield AclCookie(name, number, rule, cookie(owner, place))
 
 
@@ -170,9 +169,11 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
     if owner is None:
         return None
     rule = owners.get(value, owner)
-    if rule is owner and (is_blocked(value) or is_default_deny(value)):
+    if rule is not owner:
+        return owner, int(split_entity(rule.entity).last_part)
+    if is_blocked(value) or is_default_deny(value):
         return owner, 0
-    return owner, rule_number(value) if rule is owner else int(rule.entity.rpartition("/")[2])
+    return owner, rule_number(value)
 
 
 def shown_rule(owner: Owner | None, rule: int) -> int:

@@ -49,17 +49,30 @@ _GROUP = re.compile(r"(\w+)\(([^()]*)\)")
 _PART = re.compile(r"(\w+)=[^,/]*/([^,]*)")
 
 _HEADERS = {
-    ("eth", "src"): ("dl_src",), ("eth", "dst"): ("dl_dst",),
-    ("ipv4", "src"): ("nw_src",), ("ipv4", "dst"): ("nw_dst",), ("ipv4", "ttl"): ("nw_ttl",),
-    ("ipv6", "src"): ("ipv6_src",), ("ipv6", "dst"): ("ipv6_dst",), ("ipv6", "hlimit"): ("nw_ttl",),
-    ("arp", "sip"): ("arp_spa",), ("arp", "tip"): ("arp_tpa",), ("arp", "op"): ("arp_op",),
-    ("arp", "sha"): ("arp_sha",), ("arp", "tha"): ("arp_tha",),
-    **{(kind, end): (f"{kind}_{end}",) for kind in ("tcp", "udp", "sctp") for end in ("src", "dst")},
-    **{
-        (kind, part): (f"icmp_{part}", f"icmpv6_{part}") for kind in ("icmp", "icmpv6")
-        for part in ("type", "code")
-    },
-}  # fmt: skip
+    ("eth", "src"): ("dl_src",),
+    ("eth", "dst"): ("dl_dst",),
+    ("ipv4", "src"): ("nw_src",),
+    ("ipv4", "dst"): ("nw_dst",),
+    ("ipv4", "ttl"): ("nw_ttl",),
+    ("ipv6", "src"): ("ipv6_src",),
+    ("ipv6", "dst"): ("ipv6_dst",),
+    ("ipv6", "hlimit"): ("nw_ttl",),
+    ("arp", "sip"): ("arp_spa",),
+    ("arp", "tip"): ("arp_tpa",),
+    ("arp", "op"): ("arp_op",),
+    ("arp", "sha"): ("arp_sha",),
+    ("arp", "tha"): ("arp_tha",),
+    ("tcp", "src"): ("tcp_src",),
+    ("tcp", "dst"): ("tcp_dst",),
+    ("udp", "src"): ("udp_src",),
+    ("udp", "dst"): ("udp_dst",),
+    ("sctp", "src"): ("sctp_src",),
+    ("sctp", "dst"): ("sctp_dst",),
+    ("icmp", "type"): ("icmp_type", "icmpv6_type"),
+    ("icmp", "code"): ("icmp_code", "icmpv6_code"),
+    ("icmpv6", "type"): ("icmp_type", "icmpv6_type"),
+    ("icmpv6", "code"): ("icmp_code", "icmpv6_code"),
+}
 """Translates datapath field names to `ofproto/trace` names, such as ('eth', 'src') to dl_src."""
 
 
@@ -96,11 +109,15 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
     """Parse the output of `dpctl/dump-flows -m --no-names`, and skip lines in an unknown format."""
     for line in lines:
         match = _FLOW.fullmatch(_UNNAMED_KEY.sub("", line))
-        port = _IN_PORT.search(match[2]) if match else None
-        if match and port:
-            zone = _ZONE.search(match[2])
-            number = int(zone[1], 0) if zone else 0
-            yield Megaflow(match[1], match[2], int(port[1]), number, int(match[3]), match[5])
+        if match is None:
+            continue
+        ufid, key, packets, _, actions = match.groups()
+        port = _IN_PORT.search(key)
+        if port is None:
+            continue
+        zone = _ZONE.search(key)
+        zone_number = int(zone[1], 0) if zone else 0
+        yield Megaflow(ufid, key, int(port[1]), zone_number, int(packets), actions)
 
 
 def _drops_packet(actions: str) -> bool:
@@ -117,10 +134,14 @@ def _drops_packet(actions: str) -> bool:
 
 def _split_actions(actions: str) -> Iterator[str]:
     """Split a list of actions at the commas outside of brackets."""
-    depth = begin = 0
+    depth = 0
+    begin = 0
     for index, character in enumerate(actions):
-        depth += (character in "({") - (character in ")}")
-        if character == "," and depth == 0:
+        if character in "({":
+            depth += 1
+        elif character in ")}":
+            depth -= 1
+        elif character == "," and depth == 0:
             yield actions[begin:index]
             begin = index + 1
     yield actions[begin:]
@@ -128,13 +149,7 @@ def _split_actions(actions: str) -> Iterator[str]:
 
 def wildcarded(key: str) -> frozenset[str]:
     """Return the header fields that a megaflow wildcards, with the names that `ofproto/trace` uses."""
-    return frozenset(
-        header
-        for group, parts in _GROUP.findall(key)
-        for part, mask in _PART.findall(parts)
-        if _is_zero(mask)
-        for header in _HEADERS.get((group, part), ())
-    )
+    return frozenset(header for header, mask in _header_masks(key) if _is_zero(mask))
 
 
 def partly_masked(key: str) -> dict[str, str]:
@@ -145,13 +160,15 @@ def partly_masked(key: str) -> dict[str, str]:
 
     IP masks are returned as prefix lengths. A non-contiguous IP mask is returned as ''.
     """
-    return {
-        header: _mask_text(mask)
-        for group, parts in _GROUP.findall(key)
-        for part, mask in _PART.findall(parts)
-        if not _is_zero(mask)
-        for header in _HEADERS.get((group, part), ())
-    }
+    return {header: _mask_text(mask) for header, mask in _header_masks(key) if not _is_zero(mask)}
+
+
+def _header_masks(key: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and the mask of each header field that a megaflow matches with a mask."""
+    for group, parts in _GROUP.findall(key):
+        for part, mask in _PART.findall(parts):
+            for header in _HEADERS.get((group, part), ()):
+                yield header, mask
 
 
 def _mask_text(mask: str) -> str:
@@ -161,7 +178,8 @@ def _mask_text(mask: str) -> str:
         return mask
     length = int(address).bit_count()
     bits = address.max_prefixlen
-    return str(length) if int(address) == (1 << bits) - (1 << bits - length) else ""
+    prefix_mask = (1 << bits) - (1 << (bits - length))
+    return str(length) if int(address) == prefix_mask else ""
 
 
 def _is_zero(mask: str) -> bool:
@@ -176,7 +194,9 @@ def parse_sizes(text: str) -> dict[str, int]:
         match = _DATAPATH.fullmatch(line)
         if match:
             datapath = match[1]
-        elif datapath and (current := _CURRENT.match(line)):
+            continue
+        current = _CURRENT.match(line)
+        if datapath and current:
             sizes[datapath] = int(current[1])
     return sizes
 
@@ -184,13 +204,17 @@ def parse_sizes(text: str) -> dict[str, int]:
 def parse_ports(text: str) -> Ports:
     """Parse the datapath ports from the output of `dpif/show`."""
     ports: dict[tuple[str, int], tuple[str, str, int]] = {}
-    datapath = bridge = ""
+    datapath = ""
+    bridge = ""
     for line in text.splitlines():
-        match = re.match(r"(netdev|system)@ovs-\1: ", line)
-        if match:
-            datapath = match[1]
-        elif match := _BRIDGE.fullmatch(line):
-            bridge = match[1]
-        elif datapath and bridge and (match := _PORT.fullmatch(line)):
-            ports[datapath, int(match[3])] = bridge, match[1], int(match[2])
+        datapath_line = re.match(r"(netdev|system)@ovs-\1: ", line)
+        bridge_line = _BRIDGE.fullmatch(line)
+        port_line = _PORT.fullmatch(line)
+        if datapath_line:
+            datapath = datapath_line[1]
+        elif bridge_line:
+            bridge = bridge_line[1]
+        elif datapath and bridge and port_line:
+            device, ofport, datapath_port = port_line.groups()
+            ports[datapath, int(datapath_port)] = bridge, device, int(ofport)
     return ports

@@ -60,12 +60,13 @@ def ofctl_text(flow: Flow) -> str:
     """Format a flow as an input line for `ovs-ofctl add-flows`."""
     decoded = describe(flow)
     match = f",{decoded.match_text}" if decoded.match_text else ""
-    timeouts = "".join(
-        f",{name}={seconds}"
-        for name, seconds in (("idle_timeout", decoded.idle_timeout), ("hard_timeout", decoded.hard_timeout))
-        if seconds
-    )
-    head = f"cookie={decoded.cookie:#x},table={flow.key[0] if flow.key else 0},priority={decoded.priority}"
+    timeouts = ""
+    if decoded.idle_timeout:
+        timeouts += f",idle_timeout={decoded.idle_timeout}"
+    if decoded.hard_timeout:
+        timeouts += f",hard_timeout={decoded.hard_timeout}"
+    table = flow.key[0] if flow.key else 0
+    head = f"cookie={decoded.cookie:#x},table={table},priority={decoded.priority}"
     return f"{head}{timeouts}{match},actions={decoded.actions_text}"
 
 

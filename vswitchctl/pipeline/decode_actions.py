@@ -119,15 +119,21 @@ def _nat(action: bytes) -> str:
     for bit, length in ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2)):
         if present & bit:
             value = action[offset : offset + length]
-            offset = offset + length
+            offset += length
             bounds.append(int.from_bytes(value) if length == 2 else str(ip_address(value)))
     if not flags & 3:
         return "nat"
     addresses = "-".join(bound for bound in bounds if isinstance(bound, str))
     ports = "-".join(str(bound) for bound in bounds if isinstance(bound, int))
-    addresses = f"[{addresses}]" if ports and ":" in addresses else addresses
-    text = f"{'src' if flags & 1 else 'dst'}={addresses}{':' if ports else ''}{ports}"
-    return f"nat({text}{',persistent' if flags & 4 else ''})"
+    if ports and ":" in addresses:
+        addresses = f"[{addresses}]"
+    side = "src" if flags & 1 else "dst"
+    text = f"{side}={addresses}"
+    if ports:
+        text += f":{ports}"
+    if flags & 4:
+        text += ",persistent"
+    return f"nat({text})"
 
 
 def _ct(action: bytes) -> str:
@@ -145,7 +151,8 @@ def _ct(action: bytes) -> str:
         words.append(f"exec({actions_text(inner)})")
     (helper,) = unpack_from(">H", action, 22)
     if helper:
-        words.append(f"alg={ {21: 'ftp', 69: 'tftp'}.get(helper, helper) }")
+        helper_name = {21: "ftp", 69: "tftp"}.get(helper, helper)
+        words.append(f"alg={helper_name}")
     return f"ct({','.join(words)})"
 
 
@@ -154,7 +161,8 @@ def _controller(action: bytes) -> str:
     kind, length = unpack_from(">HH", action, 16)
     if kind != 3 or not 4 <= length <= len(action) - 16:
         raise KeyError(kind)
-    rest = action[16 + (length + 7 & ~7) :]
+    padded_length = (length + 7) // 8 * 8
+    rest = action[16 + padded_length :]
     if rest and (len(rest) != 8 or unpack_from(">HH", rest) != (5, 8)):
         raise KeyError(kind)
     meter = f",meter_id={int.from_bytes(rest[4:], 'big')}" if rest else ""
@@ -194,7 +202,8 @@ def _learn(action: bytes, specs_at: int = 32) -> str:
         head.append(f"limit={limit}")
     if flags & 2:
         head.append("delete_learned")
-    return f"learn({','.join([*head, *_decode_learn_specs(action, specs_at)])})"
+    arguments = [*head, *_decode_learn_specs(action, specs_at)]
+    return f"learn({','.join(arguments)})"
 
 
 def _learn2(action: bytes) -> str:
@@ -206,23 +215,26 @@ def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
 
     Raises StructError if an entry is truncated, and KeyError if its field is unknown.
     """
-    while offset + 2 <= len(action) and (header := unpack_from(">H", action, offset)[0]):
+    while offset + 2 <= len(action):
+        (header,) = unpack_from(">H", action, offset)
+        if not header:
+            return
         width = header & 0x7FF
-        kind = header >> 11 & 3
-        immediate = header >> 13 & 1
+        kind = (header >> 11) & 3
+        immediate = (header >> 13) & 1
         offset += 2
         if immediate:
-            length = -(-width // 16) * 2
+            length = (width + 15) // 16 * 2  # A constant fills whole 16-bit words.
             src = hex(int.from_bytes(action[offset : offset + length], "big"))
-            offset = offset + length
+            offset += length
         else:
             src = _read_subfield(action, offset, width)
-            offset = offset + 6
+            offset += 6
         if kind == 2:
             yield f"output:{src}"
             continue
         dst = _read_subfield(action, offset, width)
-        offset = offset + 6
+        offset += 6
         yield f"load:{src}->{dst}" if kind == 1 else f"{dst}={src}"
 
 

@@ -33,10 +33,11 @@ Match = Mapping[Field | Bits, MatchValue]
 Several bit ranges of one register are encoded as a single masked match.
 """
 
+# The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4).
 _GOTO_TABLE = 1
 _APPLY_ACTIONS = 4
 _METER = 6
-"""The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
+
 
 _MAX_INSTRUCTION_BYTES = 0xFFFF
 """The maximum length of an OpenFlow instruction in bytes, because its length field has 16 bits."""
@@ -93,11 +94,14 @@ def _collect_fields(table: Table, match: Match) -> dict[str, _FieldMatch]:
     for target, match_value in match.items():
         if target.name not in table.matches:
             raise InternalError(f"table '{table.name}' does not allow a match on field '{target.name}'")
-        field, offset, width = (
-            (target.field, target.offset, target.width)
-            if isinstance(target, Bits)
-            else (target, 0, target.bits)
-        )
+        if isinstance(target, Bits):
+            field = target.field
+            offset = target.offset
+            width = target.width
+        else:
+            field = target
+            offset = 0
+            width = target.bits
         full = (1 << width) - 1
         value, mask = match_value if isinstance(match_value, tuple) else (match_value, full)
         if mask & ~full:
@@ -203,7 +207,9 @@ class _TemplateBase:
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         """Return a tuple of the cookie followed by `values`, in the order of the names in `self.vars`."""
-        return (cookie, *values.values()) if tuple(values) == self.vars else self._in_order(cookie, values)
+        if tuple(values) == self.vars:
+            return (cookie, *values.values())
+        return self._in_order(cookie, values)
 
     def _in_order(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         if values.keys() != set(self.vars):
@@ -225,8 +231,10 @@ def _raise_invalid_row(
             f"a flow template for {tables} received {len(row)} values, but needs one value for each of "
             f"these variables: {', '.join(names)}"
         )
-    oversized = (entry for entry in zip(names, row, limits, strict=True) if entry[1] & entry[2])
-    name, value, _ = next(oversized)
+    oversized = [
+        (name, value) for name, value, limit in zip(names, row, limits, strict=True) if value & limit
+    ]
+    name, value = oversized[0]
     raise InternalError(
         f"in a flow template for {tables}, the value {value:#x} of variable '{name}' does not fit its "
         "field or mask"
@@ -304,7 +312,8 @@ class Template(_TemplateBase):
 
     @cached_property
     def _outside_match(self) -> frozenset[str]:
-        numbers = (part for part in self.parts[1] if isinstance(part, Number))
+        _, value_parts = self.parts
+        numbers = (part for part in value_parts if isinstance(part, Number))
         return frozenset(term.var for part in numbers for term in part.terms)
 
     def rows(self, rows: Iterable[tuple[int, ...]]) -> FlowTable:
@@ -361,9 +370,8 @@ def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | 
     """Return the names of a flow template's variables, in order of first appearance."""
     values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
     matched = [value.name for value in values if isinstance(value, Var)]
-    return tuple(
-        dict.fromkeys([*matched, *names(actions), *(extra.name for extra in last if isinstance(extra, Var))])
-    )
+    extras = [extra.name for extra in last if isinstance(extra, Var)]
+    return tuple(dict.fromkeys([*matched, *names(actions), *extras]))
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:

@@ -103,13 +103,12 @@ __all__ = [
 OXM = 0x8000
 """The OXM class of the standard OpenFlow fields (OFPXMC_OPENFLOW_BASIC)."""
 
+# The OXM classes of extension fields. See ovs-fields(7).
+# NXM_OF and NXM_NX contain the Nicira extensions, and ERICOXM_OF contains fields for neighbour discovery.
 OF = 0x0000
 NXM = 0x0001
 ERIC = 0x1000
-"""The OXM classes of extension fields. See ovs-fields(7).
 
-NXM_OF and NXM_NX contain the Nicira extensions, and ERICOXM_OF contains fields for neighbour discovery.
-"""
 
 HAS_MASK = 0x100
 """The bit of an OXM header that shows that a mask follows. The header's length then includes the mask."""
@@ -123,37 +122,42 @@ A 4-byte experimenter ID precedes the value, and counts towards the length of th
 ONF = b"ONF\0"
 """The experimenter ID for fields that became standard in OpenFlow 1.5 (ONFOXM_ET in ovs-fields(7))."""
 
+# The Ethertypes, from the IANA registry of IEEE 802 numbers.
 ETH_TYPE_IPV4 = 0x0800
 ETH_TYPE_ARP = 0x0806
 ETH_TYPE_IPV6 = 0x86DD
 ETH_TYPE_CFM = 0x8902
 ETH_TYPES_VLAN = 0x8100, 0x88A8
-"""The Ethertypes, from the IANA registry of IEEE 802 numbers."""
 
+
+# IP protocol numbers (IANA registry).
 PROTO_ICMP = ICMP
 PROTO_TCP = TCP
 PROTO_UDP = UDP
 PROTO_ICMPV6 = ICMPV6
 PROTO_SCTP = SCTP
-"""IP protocol numbers (IANA registry)."""
 
+
+# The ICMPv6 types of Neighbour Solicitation and Neighbour Advertisement (RFC 4861).
 ICMPV6_NS = 135
 ICMPV6_NA = 136
-"""The ICMPv6 types of Neighbour Solicitation and Neighbour Advertisement (RFC 4861)."""
 
+
+# The ICMPv6 types of Router Solicitation, Router Advertisement and Redirect (RFC 4861).
 ICMPV6_RS = 133
 ICMPV6_RA = 134
 ICMPV6_REDIRECT = 137
-"""The ICMPv6 types of Router Solicitation, Router Advertisement and Redirect (RFC 4861)."""
 
+
+# The ICMPv6 types of MLD Report and MLD Done (RFC 2710), and of MLDv2 Report (RFC 3810).
 ICMPV6_MLD_REPORT = 131
 ICMPV6_MLD_DONE = 132
 ICMPV6_MLD2_REPORT = 143
-"""The ICMPv6 types of MLD Report and MLD Done (RFC 2710), and of MLDv2 Report (RFC 3810)."""
 
+
+# The ARP opcodes (RFC 826).
 ARP_REQUEST = 1
 ARP_REPLY = 2
-"""The ARP opcodes (RFC 826)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,7 +224,9 @@ _IP = (_require("dl_type", ETH_TYPE_IPV4, ETH_TYPE_IPV6),)
 _IPV4 = (_require("dl_type", ETH_TYPE_IPV4),)
 _IPV6 = (_require("dl_type", ETH_TYPE_IPV6),)
 _ARP = (_require("dl_type", ETH_TYPE_ARP),)
-_TCP, _UDP, _SCTP = ((*_IP, _require("nw_proto", proto)) for proto in (PROTO_TCP, PROTO_UDP, PROTO_SCTP))
+_TCP = (*_IP, _require("nw_proto", PROTO_TCP))
+_UDP = (*_IP, _require("nw_proto", PROTO_UDP))
+_SCTP = (*_IP, _require("nw_proto", PROTO_SCTP))
 _ICMP = (*_IPV4, _require("nw_proto", PROTO_ICMP))
 _ICMPV6 = (*_IPV6, _require("nw_proto", PROTO_ICMPV6))
 _TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
@@ -236,6 +242,10 @@ _NA = (*_ICMPV6, _require("icmpv6_type", ICMPV6_NA), _require("icmpv6_code", 0))
 
 FIELDS: dict[str, Field] = {}
 """All fields by name, in the order in which Open vSwitch writes them in a match."""
+
+
+def _oxm_header(oxm_class: int, number: int, length: int) -> int:
+    return (oxm_class << 16) | (number << 9) | length
 
 
 def _declare_field(
@@ -258,14 +268,19 @@ def _declare_field(
     Inside actions, Open vSwitch identifies some fields by an older NXM header. For those fields, pass the
     header's class and number as `nxm`.
     """
-    header, action_header = (
-        oxm_class << 16 | number << 9 | length
-        for oxm_class, number in ((oxm_class, number), nxm or (oxm_class, number))
+    action_class, action_number = nxm or (oxm_class, number)
+    field = Field(
+        name=name,
+        header=_oxm_header(oxm_class, number, length) + len(experimenter),
+        action_header=_oxm_header(action_class, action_number, length),
+        bits=bits or length * 8,
+        order=len(FIELDS),
+        maskable=maskable,
+        always_masked=always_masked,
+        prereq=prereq,
+        experimenter=experimenter,
     )
-    FIELDS[name] = field = Field(
-        name, header + len(experimenter), action_header, bits or length * 8, len(FIELDS),
-        maskable, always_masked, prereq, experimenter,
-    )  # fmt: skip
+    FIELDS[name] = field
     return field
 
 
@@ -341,9 +356,9 @@ CT_ZONE = _declare_field("ct_zone", NXM, 106, 2, maskable=False)
 CT_MARK = _declare_field("ct_mark", NXM, 107, 4)
 CT_LABEL = _declare_field("ct_label", NXM, 108, 16)
 CT_NW_PROTO = _declare_field("ct_nw_proto", NXM, 119, 1, maskable=False, prereq=_TRACKED)
+# The ports of a connection in its original direction. For ICMP, the fields hold the type and the code.
 CT_TP_SRC = _declare_field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
 CT_TP_DST = _declare_field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
-"""The ports of a connection in its original direction. For ICMP, the fields hold the type and the code."""
 METADATA = _declare_field("metadata", OXM, 2, 8)
 
 BY_HEADER: dict[int, Field] = {

@@ -76,7 +76,11 @@ def table_word(number: int) -> str:
 
 def match_words(text: str, names: Names) -> str:
     """Translate a match from ovs-ofctl syntax into words, such as 'network red-web, to MAC 02:...'."""
-    words = [_field_words(*part.partition("=")[::2], names) for part in text.split(",") if part]
+    words = []
+    for part in text.split(","):
+        if part:
+            name, _, value = part.partition("=")
+            words.append(_field_words(name, value, names))
     return ", ".join(dict.fromkeys(filter(None, words))) or "anything"
 
 
@@ -118,8 +122,14 @@ def _value_words(bits: Bits, value: int, names: Names) -> str:
 
 _FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
 _STATES = (
-    *("new", "established", "related", "reply", "invalid", "tracked"),
-    *("source-translated", "destination-translated"),
+    "new",
+    "established",
+    "related",
+    "reply",
+    "invalid",
+    "tracked",
+    "source-translated",
+    "destination-translated",
 )
 
 
@@ -132,11 +142,10 @@ def _state_words(text: str) -> str:
     else:
         flags = _parse_number(value)
         mask_bits = _parse_number(mask)
-    words = [
-        word if flags >> bit & 1 else f"not {word}"
-        for bit, word in enumerate(_STATES)
-        if mask_bits >> bit & 1
-    ]
+    words = []
+    for bit, word in enumerate(_STATES):
+        if mask_bits & (1 << bit):
+            words.append(word if flags & (1 << bit) else f"not {word}")
     return " and ".join(words) or f"ct_state {text}"
 
 
@@ -152,8 +161,11 @@ def split_actions(text: str) -> list[str]:
     depth = 0
     start = 0
     for index, letter in enumerate(text):
-        depth += (letter == "(") - (letter == ")")
-        if letter == "," and depth == 0:
+        if letter == "(":
+            depth += 1
+        elif letter == ")":
+            depth -= 1
+        elif letter == "," and depth == 0:
             parts.append(text[start:index])
             start = index + 1
     return [part for part in (*parts, text[start:]) if part]
@@ -175,7 +187,8 @@ def _action_words(action: str, names: Names) -> str:
     if kind == "output":
         is_register = rest.startswith("reg")
         return "send the packet to the selected port" if is_register else f"out by {_port_name(rest, names)}"
-    if kind == "load" and (loaded := _load_words(rest, names)):
+    loaded = _load_words(rest, names) if kind == "load" else ""
+    if loaded:
         return loaded
     for pattern, words in _ACTION_FORMATTERS:
         match = pattern.match(action)
@@ -202,21 +215,26 @@ _NAT = re.compile(r"\bnat\b(?:\((src|dst)=([^,)]+))?")
 def _ct_words(match: re.Match[str], _: Names) -> str:
     arguments = match[1]
     table = re.search(r"table=(\d+)", arguments)
-    if table and (nat := _NAT.search(arguments)):
+    nat = _NAT.search(arguments)
+    if table and nat:
         phrases = {
             "src": "source becomes",
             "dst": "destination becomes",
             None: "conntrack translates the addresses if the connection uses NAT",
         }
-        return f"{phrases[nat[1]]} {nat[2] or ''}".rstrip() + f", then {table_word(int(table[1]))}"
+        side, address = nat.groups()
+        translation = f"{phrases[side]} {address or ''}".rstrip()
+        return f"{translation}, then {table_word(int(table[1]))}"
     if "commit" in split_actions(arguments):
         return "commit the connection" + (" as ended" if "0x1->ct_mark[0]" in arguments else "")
     return f"send through conntrack, then {table_word(int(table[1]))}" if table else "send through conntrack"
 
 
 def _controller_words(match: re.Match[str], _: Names) -> str:
-    words = _punt_words(_parse_number("0x" + match[1][3:5]))
-    return f"{words}, limited by meter {match[2]}" if match[2] else words
+    userdata, meter = match.groups()
+    opcode = userdata[3:5]  # The second byte of a text such as '76.20'.
+    words = _punt_words(_parse_number(f"0x{opcode}"))
+    return f"{words}, limited by meter {meter}" if meter else words
 
 
 def _punt_words(number: int) -> str:
@@ -245,7 +263,8 @@ def _mark_words(value: str) -> str:
     value_text, _, mask = value.partition("/")
     bits = _parse_number(value_text)
     mask_bits = _parse_number(mask or "0xffffffff")
-    return "connection " + ", ".join(yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit)
+    words = [yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit]
+    return "connection " + ", ".join(words)
 
 
 def _constant_formatter(words: str) -> Callable[[str], str]:

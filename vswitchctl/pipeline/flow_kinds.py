@@ -17,25 +17,24 @@ from vswitchctl.model.flow import FlowKey, FlowValue
 HEAD = 14
 """The size in bytes of the cookie, timeouts and flags that precede an encoded flow's instructions."""
 
+# The encoded OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4).
 APPLY_ACTIONS = b"\x00\x04"
 METER = b"\x00\x06"
-"""The encoded OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
+
+# The type codes of the output and set_field actions (ofp_action_type).
+# Datapath support for these actions does not depend on the value that is set or on the output port, except
+# for reserved ports.
 OUTPUT = b"\x00\x00"
 SET_FIELD = b"\x00\x19"
-"""The type codes of the output and set_field actions (ofp_action_type).
 
-Datapath support for these actions does not depend on the value that is set or on the output port, except for
-reserved ports.
-"""
 
+# The type codes of the Nicira actions `load` and `conjunction`.
+# Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
+# NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
 LOAD = b"\x00\x00\x23\x20\x00\x07"
 CONJUNCTION = b"\x00\x00\x23\x20\x00\x22"
-"""The type codes of the Nicira actions `load` and `conjunction`.
 
-Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
-NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
-"""
 
 RESERVED = b"\xff"
 """The first byte of all reserved OpenFlow port numbers, which start at OFPP_MAX (0xffffff00)."""
@@ -106,7 +105,9 @@ def _significant_length(action: bytes) -> int:
         return 16
     if action[4:10] == CONJUNCTION:
         return 10
-    return 5 if action[:2] == OUTPUT and action[4:5] != RESERVED else len(action)
+    if action[:2] == OUTPUT and action[4:5] != RESERVED:
+        return 5
+    return len(action)
 
 
 class Kinds:
@@ -135,6 +136,7 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     Flows with the same fingerprint need the same datapath features. Comparing fingerprints is faster than
     parsing each flow.
     """
+    # In a format, 's' keeps bytes and 'x' skips them. Keep the table, and skip the priority.
     formats = ["1s2x"]
     start = 3
     while start + 4 <= len(key):
@@ -144,10 +146,14 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     formats.append(f"{len(key) - start + HEAD}x")
     for instruction in _split_items(value[HEAD:]):
         if instruction[:2] == APPLY_ACTIONS:
-            sizes = [(_significant_length(action), len(action)) for action in _split_items(instruction[8:])]
-            formats += ["8s", *(f"{significant}s{size - significant}x" for significant, size in sizes)]
+            formats.append("8s")
+            for action in _split_items(instruction[8:]):
+                significant = _significant_length(action)
+                formats.append(f"{significant}s{len(action) - significant}x")
+        elif instruction[:2] == METER:
+            formats.append("4s4x")
         else:
-            formats.append("4s4x" if instruction[:2] == METER else f"{len(instruction)}s")
+            formats.append(f"{len(instruction)}s")
     return Struct("".join(formats))
 
 
@@ -168,6 +174,8 @@ def remove_meter(value: FlowValue) -> FlowValue:
 def split_by_action(value: FlowValue) -> Iterator[tuple[bytes, FlowValue]]:
     """Yield each action of a flow, together with a copy of the flow that has only that action."""
     for instruction in _split_items(value[HEAD:]):
-        for action in _split_items(instruction[8:]) if instruction[:2] == APPLY_ACTIONS else ():
+        if instruction[:2] != APPLY_ACTIONS:
+            continue
+        for action in _split_items(instruction[8:]):
             length = (8 + len(action)).to_bytes(2, "big")
             yield action, value[:HEAD] + APPLY_ACTIONS + length + bytes(4) + action

@@ -19,13 +19,12 @@ from vswitchctl.pipeline.flow_kinds import HEAD
 from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import NEXT, Table
 
+# The OpenFlow type codes of Goto-Table, Apply-Actions and experimenter actions.
+# See OpenFlow 1.4.1 sections 7.2.4 and 7.2.5.
 _GOTO_TABLE = 1
 _APPLY_ACTIONS = 4
 _EXPERIMENTER = 0xFFFF
-"""The OpenFlow type codes of Goto-Table, Apply-Actions and experimenter actions.
 
-See OpenFlow 1.4.1 sections 7.2.4 and 7.2.5.
-"""
 
 _RESUBMIT = (NICIRA, 14)
 _CT = (NICIRA, 35)

@@ -76,8 +76,11 @@ def version_of(frame: bytes) -> int | None:
 
 def read_ip(frame: bytes) -> IpPacket | None:
     """Parse the IP packet in an Ethernet frame. Return None for a non-IP frame or truncated headers."""
-    read = {4: _read_v4, 6: _read_v6}.get(version_of(frame) or 0)
-    return None if read is None else read(frame[6:12], frame[:6], frame[ETHERNET:])
+    version = version_of(frame)
+    if version is None:
+        return None
+    read = _read_v4 if version == 4 else _read_v6
+    return read(src_mac=frame[6:12], dst_mac=frame[:6], ip=frame[ETHERNET:])
 
 
 def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
@@ -89,9 +92,17 @@ def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
         return None
     packet = ip[:total]
     return IpPacket(
-        4, src_mac, dst_mac, ip[12:16], ip[16:20], ip[9], packet, packet[header_length:],
-        total - header_length, first=not fragment & 0x1FFF,
-    )  # fmt: skip
+        version=4,
+        src_mac=src_mac,
+        dst_mac=dst_mac,
+        src=ip[12:16],
+        dst=ip[16:20],
+        protocol=ip[9],
+        whole=packet,
+        payload=packet[header_length:],
+        length=total - header_length,
+        first=not fragment & 0x1FFF,
+    )
 
 
 def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
@@ -104,9 +115,17 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
         return None
     protocol, offset, first = upper
     return IpPacket(
-        6, src_mac, dst_mac, ip[8:24], ip[24:40], protocol, packet, packet[offset:],
-        40 + length - offset, first,
-    )  # fmt: skip
+        version=6,
+        src_mac=src_mac,
+        dst_mac=dst_mac,
+        src=ip[8:24],
+        dst=ip[24:40],
+        protocol=protocol,
+        whole=packet,
+        payload=packet[offset:],
+        length=40 + length - offset,
+        first=first,
+    )
 
 
 def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
@@ -126,12 +145,12 @@ def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
         if protocol == _FRAGMENT:
             first = not unpack_from(">H", whole, offset + 2)[0] & 0xFFF8
             protocol = whole[offset]
-            offset = offset + 8
+            offset += 8
             if not first:
                 return protocol, offset, False
         else:
             protocol = whole[offset]
-            offset = offset + 8 + 8 * whole[offset + 1]
+            offset += 8 + 8 * whole[offset + 1]
     return None
 
 
@@ -160,7 +179,6 @@ def _describe_other_frame(frame: bytes) -> str:
     if len(frame) < ETHERNET:
         return f"a frame of {len(frame)} bytes"
     ethertype = int.from_bytes(frame[12:ETHERNET], "big")
-    name = {ARP: "arp", IPV4: "truncated IPv4 packet", IPV6: "truncated IPv6 packet"}.get(
-        ethertype, f"ethertype 0x{ethertype:04x}"
-    )
+    known_names = {ARP: "arp", IPV4: "truncated IPv4 packet", IPV6: "truncated IPv6 packet"}
+    name = known_names.get(ethertype, f"ethertype 0x{ethertype:04x}")
     return f"{name} {frame[6:12].hex(':')} > {frame[:6].hex(':')}"

@@ -70,7 +70,10 @@ def joined(parts: Iterable[Part]) -> list[Part]:
     merged: list[Part] = []
     for is_constant, group in groupby(parts, lambda part: isinstance(part, bytes)):
         run = list(group)
-        merged += [b"".join(cast("list[bytes]", run))] if is_constant else run
+        if is_constant:
+            merged.append(b"".join(cast("list[bytes]", run)))
+        else:
+            merged += run
     return merged
 
 
@@ -92,17 +95,19 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
         base = part.base
         terms = part.terms
         if size == 6:
-            literal, head = literal[:-2], literal[-2:]
+            head = literal[-2:]
+            literal = literal[:-2]
             size = 8
-            base = base | int.from_bytes(head, "big") << 48
+            base |= int.from_bytes(head, "big") << 48
         if literal:
             yield literal
         literal = b""
         if size == 16:
-            high = tuple(Term(term.var, 0, 64 - term.left, (1 << 64) - 1) for term in terms)
-            low = tuple(Term(term.var, term.left, 0, (1 << 64) - 1) for term in terms)
+            half_mask = (1 << 64) - 1
+            high = tuple(Term(term.var, left=0, right=64 - term.left, mask=half_mask) for term in terms)
+            low = tuple(Term(term.var, left=term.left, right=0, mask=half_mask) for term in terms)
             yield Number(8, base >> 64, high, part.limit)
-            yield Number(8, base & (1 << 64) - 1, low, part.limit)
+            yield Number(8, base & half_mask, low, part.limit)
         else:
             yield Number(size, base, terms, part.limit)
     if literal:
@@ -143,16 +148,14 @@ class Layout:
         positions: dict[object, int] = {
             value: place for place, value in enumerate([*names, *derived, *self._constants])
         }
-        places = [
-            positions[
-                item
-                if isinstance(item, bytes)
-                else item.terms[0].var
-                if _is_plain_variable(item)
-                else (item.base, item.terms)
-            ]
-            for item in items
-        ]
+        places = []
+        for item in items:
+            if isinstance(item, bytes):
+                places.append(positions[item])
+            elif _is_plain_variable(item):
+                places.append(positions[item.terms[0].var])
+            else:
+                places.append(positions[item.base, item.terms])
         self._pick = picker(places)
 
     def one(self, values: tuple[int, ...]) -> bytes:
@@ -177,14 +180,18 @@ def picker(places: Sequence[int]) -> Callable[[tuple[Any, ...]], tuple[Any, ...]
 
 
 def _is_plain_variable(item: Number) -> bool:
-    return not item.base and len(item.terms) == 1 and item.terms[0][1:] == (0, 0, -1)
+    """Check whether an integer is the value of one variable, without a constant, a shift or a mask."""
+    if item.base or len(item.terms) != 1:
+        return False
+    _, left, right, mask = item.terms[0]
+    return left == 0 and right == 0 and mask == -1
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
     """Return a function that computes an integer in a flow from the template's variable values."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
-    if len(terms) == 1 and terms[0][2] >= 0:
+    if len(terms) == 1 and item.terms[0].right >= 0:
         variable_index, left, right, mask = terms[0]
         if (right, mask) == (0, -1):
             return lambda values: base | values[variable_index] << left
@@ -200,14 +207,15 @@ def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequen
 
 
 def _shift_and_mask(value: int, left: int, right: int, mask: int) -> int:
-    return ((value >> right if right >= 0 else value << -right) << left) & mask
+    shifted = value >> right if right >= 0 else value << -right
+    return (shifted << left) & mask
 
 
 def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]], Column]:
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if _is_plain_variable(item):
-        return lambda columns, position=terms[0][0]: columns[position]  # type: ignore[misc]
+        return itemgetter(index[item.terms[0].var])
 
     def values(columns: Sequence[Column]) -> Column:
         (position, left, right, mask), *other_terms = terms

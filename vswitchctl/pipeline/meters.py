@@ -9,13 +9,12 @@ from vswitchctl.model.meter import MeterValue
 
 __all__ = ["BURST", "KBPS", "PKTPS", "bits", "meter_parts", "meter_text", "packets"]
 
+# The meter flags for kilobits per second, packets per second and a burst size (ofp_meter_flags).
+# The flag OFPMF_STATS is not needed, because Open vSwitch always counts the packets of a meter.
 KBPS = 1
 PKTPS = 2
 BURST = 4
-"""The meter flags for kilobits per second, packets per second and a burst size (ofp_meter_flags).
 
-The flag OFPMF_STATS is not needed, because Open vSwitch always counts the packets of a meter.
-"""
 
 _DROP = 1
 """The type of a meter band that drops packets (ofp_meter_band_type)."""

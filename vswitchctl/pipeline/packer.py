@@ -27,26 +27,32 @@ def generate_packer(
     - `halves` has two byte templates per flow. The first contains the match, and the second the actions.
     - `refuse` is called to raise an error if a value is too large or the number of values is wrong.
     """
-    distinct = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
-    struct, items = packed([part for half in distinct for part in half])
+    # Name the local variables of the generated function. Equal halves and constants share a name.
+    half_names = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
+    struct, items = packed([part for half in half_names for part in half])
     values = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
-    wide = [f"{values[name]} & {bits}" for name, bits in limits if bits]
     constants = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
     texts = [constants[item] if isinstance(item, bytes) else _number_source(item, values) for item in items]
+    # A text with a space is a calculation, which gets a name so that it runs only once.
     numbers = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
-    names = [distinct[half] for half in halves]
+
+    is_too_large = " or ".join(f"{values[name]} & {bits}" for name, bits in limits if bits) or "False"
+    calculations = "; ".join(f"{name} = {text}" for text, name in numbers.items())
+    pack_arguments = ", ".join(numbers.get(text, text) for text in texts)
+    names = [half_names[half] for half in halves]
+    flows = [_tuple_source(pair) for pair in zip(names[::2], names[1::2], strict=True)]
     source = f"""
 def of(*row):
     if len(row) != {len(values)}:
         refuse(row)
     {_tuple_source(values.values())} = row
-    if {" or ".join(wide) or False}:
+    if {is_too_large}:
         refuse(row)
-    {"; ".join(f"{name} = {text}" for text, name in numbers.items())}
-    {_tuple_source(distinct.values())} = unpack(pack({", ".join(numbers.get(text, text) for text in texts)}))
-    return iter({_tuple_source(map(_tuple_source, zip(names[::2], names[1::2], strict=True)))})
+    {calculations}
+    {_tuple_source(half_names.values())} = unpack(pack({pack_arguments}))
+    return iter({_tuple_source(flows)})
 """
-    splitter = Struct("".join(f"{size(half)}s" for half in distinct))
+    splitter = Struct("".join(f"{size(half)}s" for half in half_names))
     scope: dict[str, Any] = {name: item for item, name in constants.items()}
     scope |= {"pack": struct.pack, "unpack": splitter.unpack, "refuse": refuse}
     # The generated source is safe to execute, because only numbers and generated names are inserted.
@@ -54,16 +60,22 @@ def of(*row):
     return cast("Callable[..., Iterator[Entry]]", scope.pop("of"))
 
 
-def _tuple_source(texts: Iterable[str | Sequence[str]]) -> str:
-    return f"({''.join(f'{text}, ' for text in texts)})"
+def _tuple_source(texts: Iterable[str]) -> str:
+    elements = "".join(f"{text}, " for text in texts)
+    return f"({elements})"
 
 
 def _number_source(number: Number, values: dict[str, str]) -> str:
     terms = [str(number.base)] if number.base else []
     for name, left, right, mask in number.terms:
         text = values[name]
-        if right:
-            text = f"({text} >> {right})" if right > 0 else f"({text} << {-right})"
-        text = f"({text} << {left})" if left else text
-        terms.append(f"({text} & {mask})" if mask != -1 else text)
+        if right > 0:
+            text = f"({text} >> {right})"
+        elif right < 0:
+            text = f"({text} << {-right})"
+        if left:
+            text = f"({text} << {left})"
+        if mask != -1:
+            text = f"({text} & {mask})"
+        terms.append(text)
     return " | ".join(terms)

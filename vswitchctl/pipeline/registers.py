@@ -146,12 +146,11 @@ ASKING = Bits(REG[5], 5, 1, "asking")
 Before the daemon restores a lost conntrack entry, it sends a probe to confirm that the connection is allowed.
 """
 
+# These bits are set when a packet goes through conntrack a second time after NAT.
+# One bit is for outbound NAT, and the other is for inbound NAT.
 NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
 NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
-"""These bits are set when a packet goes through conntrack a second time after NAT.
 
-One bit is for outbound NAT, and the other is for inbound NAT.
-"""
 
 ROUTED_DHCP = Bits(REG[5], 8, 1, "routed_dhcp")
 """This bit is set if a DHCP message comes from or goes to a gateway, so that the ACLs apply to it."""
@@ -168,9 +167,10 @@ DNS_UNLABELLED = Bits(REG[5], 9, 1, "dns_unlabelled")
 DNS_LABELLED = Bits(REG[5], 10, 1, "dns_labelled")
 """This bit is set if `DNS_NAME` comes from the label of the packet's connection."""
 
+# The name and the rule for which the switch is looking up the packet's destination.
 DNS_CANDIDATE = Bits(METADATA, 0, 31, SCRATCH.name)
 DNS_RULE = Bits(METADATA, 32, 16, SCRATCH.name)
-"""The name and the rule for which the switch is looking up the packet's destination."""
+
 
 NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
 """The MTU of the network that the packet is routed to."""
@@ -193,9 +193,34 @@ The cookie is stored in the OpenFlow metadata field, so it overwrites `SCRATCH`.
 REGISTERS: dict[str, Bits] = {
     bits.name: bits
     for bits in (
-        *(NETWORK, OUT_PORT, LEARN, NO_FLOOD, FLOOD_PART, MESH, ZONE, DENIED, ACL_SET),
-        *(ROUTER, *GATEWAY_WORDS, *NEXT_HOP_WORDS, NEXT_HOP_MAC, SCRATCH, REJECTED, FLOODED),
-        *(TOO_LARGE, REMEMBERED, ASKING, NEXT_MTU, PUNT_REASON, ROUTED_FROM, ARP_LEARNED),
-        *(NAT_OUT_REPEATED, NAT_IN_REPEATED, STATELESS_DENIED, ROUTED_DHCP, DNS_UNLABELLED, DNS_LABELLED),
+        NETWORK,
+        OUT_PORT,
+        LEARN,
+        NO_FLOOD,
+        FLOOD_PART,
+        MESH,
+        ZONE,
+        DENIED,
+        ACL_SET,
+        ROUTER,
+        *GATEWAY_WORDS,
+        *NEXT_HOP_WORDS,
+        NEXT_HOP_MAC,
+        SCRATCH,
+        REJECTED,
+        FLOODED,
+        TOO_LARGE,
+        REMEMBERED,
+        ASKING,
+        NEXT_MTU,
+        PUNT_REASON,
+        ROUTED_FROM,
+        ARP_LEARNED,
+        NAT_OUT_REPEATED,
+        NAT_IN_REPEATED,
+        STATELESS_DENIED,
+        ROUTED_DHCP,
+        DNS_UNLABELLED,
+        DNS_LABELLED,
     )
 }

@@ -24,7 +24,11 @@ from vswitchctl.pipeline.tables import (
 _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id})
 """These tables only report or record a packet, so they are not part of the packet's path."""
 
-_RULE = re.compile(r"^( *)(\d+)\. (?:(No match)\.|(?:(.*), )?priority (\d+)(?:, cookie (0x[0-9a-f]+))?)")
+_RULE = re.compile(
+    r"^ *(?P<table>\d+)\. "
+    r"(?:(?P<miss>No match)\.|(?:(?P<match>.*), )?priority (?P<priority>\d+)"
+    r"(?:, cookie (?P<cookie>0x[0-9a-f]+))?)"
+)
 _BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
 _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
@@ -167,8 +171,9 @@ class _TraceParser:
     outputs: list[Output] = field(default_factory=list)
     forks: list[tuple[str, int, int]] = field(default_factory=list)
     levels: list[_BridgeState] = field(default_factory=list)
-    measures: tuple[int, int] | None = None
-    long: bool = False
+    open_length_check: tuple[int, int] | None = None
+    """The indentation and the maximum length of the length check whose outcomes are being read."""
+    is_oversized: bool = False
     measured: LengthCheck | None = None
     punt_column: int | None = None
     mirror_column: int | None = None
@@ -204,7 +209,7 @@ class _TraceParser:
         if _is_foreign_rule(rule):
             self.mirror_column = None
         elif column is None or indent < column or (indent == column and not rule):
-            self.mirror_column = indent if rule and int(rule[2]) in _MIRROR_TABLE_IDS else None
+            self.mirror_column = indent if rule and int(rule["table"]) in _MIRROR_TABLE_IDS else None
         return self.mirror_column is not None
 
     def _is_in_punt_table(self, line: str, indent: int) -> bool:
@@ -213,7 +218,7 @@ class _TraceParser:
         if _is_foreign_rule(rule):
             self.punt_column = None
         elif self.punt_column is None or indent <= self.punt_column:
-            self.punt_column = indent if rule and int(rule[2]) in _SIDE_TABLES else None
+            self.punt_column = indent if rule and int(rule["table"]) in _SIDE_TABLES else None
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
@@ -224,18 +229,19 @@ class _TraceParser:
         """
         length_check = _LENGTH_CHECK.match(text)
         if length_check:
-            self.measures = (indent, int(length_check[1]))
-            self.long = False
-        elif self.measures is not None and text:
-            column, max_length = self.measures
+            self.open_length_check = (indent, int(length_check[1]))
+            self.is_oversized = False
+        elif self.open_length_check is not None and text:
+            column, max_length = self.open_length_check
+            rule = _RULE.match(line)
             if indent < column:
-                self.measures = None
-                self.long = False
-            elif not self.long and (rule := _RULE.match(line)):
-                self.long = True
+                self.open_length_check = None
+                self.is_oversized = False
+            elif rule and not self.is_oversized:
+                self.is_oversized = True
                 if len(self.levels) == 1:
-                    self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule[2]))
-        return self.long
+                    self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule["table"]))
+        return self.is_oversized
 
     def _leave(self, indent: int) -> None:
         """Pop nested bridges off the parser's stack when the trace returns to a lower indentation."""
@@ -244,21 +250,21 @@ class _TraceParser:
 
     def _enter(self, indent: int, bridge: str) -> None:
         self._leave(indent)
-        self.levels.append(_BridgeState(bridge, indent, self.levels[-1].vid if self.levels else None))
+        vid = self.levels[-1].vid if self.levels else None
+        self.levels.append(_BridgeState(bridge, indent, vid))
 
-    def _rule(self, match: re.Match[str]) -> None:
+    def _rule(self, rule: re.Match[str]) -> None:
         level = self.levels[-1]
         level.step = len(self.steps)
         level.fresh = True
-        missed = match[3] is not None
         self.steps.append(
             TraceStep(
-                level.bridge,
-                int(match[2]),
-                match[4] or "",
-                None if missed else int(match[5]),
-                int(match[6] or "0", 16),
-                (),
+                bridge=level.bridge,
+                table=int(rule["table"]),
+                match=rule["match"] or "",
+                priority=None if rule["miss"] else int(rule["priority"]),
+                cookie=int(rule["cookie"] or "0", 16),
+                actions=(),
             )
         )
         self.actions.append([])
@@ -266,7 +272,9 @@ class _TraceParser:
     def _action(self, text: str, indent: int) -> None:
         level = self.levels[-1]
         # Lines that start with "->" have one extra space of indentation, so subtract it.
-        indent -= text.startswith("->")
+        is_remark = text.startswith("->")
+        if is_remark:
+            indent -= 1
         if level.fresh:
             level.bodies[indent] = level.step
             level.fresh = False
@@ -280,21 +288,25 @@ class _TraceParser:
         elif text.upper() == "IN_PORT":
             self.outputs.append(Output(level.bridge, self.in_port, level.vid, step))
         tag = _TAG.match(text)
+        tunnel_id = _TUNNEL_ID.match(text)
         if tag:
             level.vid = int(tag[1]) & 0xFFF
-        elif tunnel_id := _TUNNEL_ID.match(text):
+        elif tunnel_id:
             level.vni = int(tunnel_id[1], 0)
         elif text == "pop_vlan":
             level.vid = None
         executed = self.actions[step] if step >= 0 else []
         # Ignore a `drop` line directly after a ct action, because the packet is not really dropped.
-        if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
+        is_false_drop = text == "drop" and executed and executed[-1].startswith("ct(")
+        if not is_remark and not is_false_drop:
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
 def _is_foreign_rule(rule: re.Match[str] | None) -> bool:
     """Check whether a line shows a foreign flow, which could send a copy anywhere and is never skipped."""
-    return rule is not None and not rule[3] and not is_ours(int(rule[6] or "0", 16))
+    if rule is None or rule["miss"]:
+        return False
+    return not is_ours(int(rule["cookie"] or "0", 16))
 
 
 def parse_trace(text: str) -> Traced:
@@ -309,7 +321,8 @@ def parse_trace(text: str) -> Traced:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
     port = re.search(r"in_port=(\d+)", flow)
     reader = _TraceParser(int(port[1]) if port else 0)
-    for line in first.split("\nFinal flow:")[0].split("\n"):
+    lookups, _, _ = first.partition("\nFinal flow:")
+    for line in lookups.split("\n"):
         reader.line(line)
     final = _text_after("Final flow: ", first) or "unchanged"
     # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
@@ -326,15 +339,17 @@ def parse_trace(text: str) -> Traced:
         step._replace(actions=tuple(actions))
         for step, actions in zip(reader.steps, reader.actions, strict=True)
     ]
+    datapath_actions = _text_after("Datapath actions: ", first) or ""
+    mirror = _MIRROR.search(first)
     return Traced(
-        flow,
-        flow if final == "unchanged" else final,
-        tuple(steps),
-        tuple(reader.outputs),
-        tuple(forks),
-        frozenset(map(int, _COMMIT.findall(_text_after("Datapath actions: ", first) or ""))),
-        reader.measured,
-        mirror[1] if (mirror := _MIRROR.search(first)) else "",
+        flow=flow,
+        final=flow if final == "unchanged" else final,
+        steps=tuple(steps),
+        outputs=tuple(reader.outputs),
+        forks=tuple(forks),
+        commits=frozenset(int(zone) for zone in _COMMIT.findall(datapath_actions)),
+        measured=reader.measured,
+        mirror_port=mirror[1] if mirror else "",
     )
 
 
@@ -361,28 +376,34 @@ def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
     A protocol keyword such as 'tcp' has the value ''. The result omits the fields that are local to a bridge:
     the port, the VLAN tag and the conntrack state. Registers are included only if `registers` is true.
     """
-    words = dict(word.partition("=")[::2] for word in flow.split(","))
-    is_icmpv6 = "icmp6" in words
-    transport = next(
-        (protocol for protocol in ("tcp", "udp", "sctp") if protocol in words or f"{protocol}6" in words),
-        None,
-    )
+    words = {}
+    for word in flow.split(","):
+        name, _, value = word.partition("=")
+        words[name] = value
+    transport = _find_transport(words)
     fields = {}
     for name, value in words.items():
-        if (
-            name in _BRIDGE_LOCAL_FIELDS
-            or name.startswith("ct_")
-            or (name.startswith(("reg", "xreg", "metadata")) and not registers)
-            or (name in _ND_OPTIONS and not value.strip("0:"))
-        ):
+        if name in _BRIDGE_LOCAL_FIELDS or name.startswith("ct_"):
             continue
-        if is_icmpv6 and name in ("icmp_type", "icmp_code"):
+        if name.startswith(("reg", "xreg", "metadata")) and not registers:
+            continue
+        if name in _ND_OPTIONS and not value.strip("0:"):
+            continue
+        if "icmp6" in words and name in ("icmp_type", "icmp_code"):
             # A trace prints ICMPv6 fields with their ICMPv4 names, but refuses these names as input.
-            name = name.replace("icmp", "icmpv6")  # noqa: PLW2901
+            fields[name.replace("icmp", "icmpv6")] = value
         elif transport and name in ("tp_src", "tp_dst"):
-            name = name.replace("tp", transport)  # noqa: PLW2901
-        fields[name] = value
+            fields[name.replace("tp", transport)] = value
+        else:
+            fields[name] = value
     return fields
+
+
+def _find_transport(words: dict[str, str]) -> str | None:
+    for protocol in ("tcp", "udp", "sctp"):
+        if protocol in words or f"{protocol}6" in words:
+            return protocol
+    return None
 
 
 def vlan_of(flow: str) -> str:

@@ -55,9 +55,11 @@ def block_zones(flows: FlowTable, uses: Collection[ZoneUse]) -> FlowTable:
 
     A replaced flow gets a marked cookie, so that a trace does not blame an ACL or a NAT rule for the drop.
     """
-    blocked = {
-        key: (use[1] | BLOCKED_RULE).to_bytes(8, "big") + value[8:_INSTRUCTIONS_OFFSET]
-        for key, value in select_zone_flows(flows).items()
-        if (use := zone_use(key, value)) is not None and use in uses
-    }
+    blocked = {}
+    for key, value in select_zone_flows(flows).items():
+        use = zone_use(key, value)
+        if use is not None and use in uses:
+            _, user = use
+            marked_cookie = (user | BLOCKED_RULE).to_bytes(8, "big")
+            blocked[key] = marked_cookie + value[8:_INSTRUCTIONS_OFFSET]
     return {**flows, **blocked}

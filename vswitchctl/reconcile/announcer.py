@@ -24,9 +24,10 @@ from vswitchctl.runtime.worker import Worker
 ANNOUNCE_INTERVAL: Final = 2.0
 """RFC 5227 section 1.1 prescribes two announcements that are this many seconds apart."""
 
+# A rate-limited announcer pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames.
 MAX_COPIES: Final = 10_000
 BATCH_INTERVAL: Final = 0.1
-"""A rate-limited announcer pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames."""
+
 
 Subject = TypeVar("Subject")
 """The type of the item that is announced to the network, such as an address or a gateway."""
@@ -138,7 +139,8 @@ class Announcer(Worker, Watcher, Generic[Subject]):
         last_pass = self._loop.snapshot().last_pass
         self._schedules.extend(_Schedule(new, self._clock()) for new in self._source.find_new(last_pass))
         self._schedules = [schedule for schedule in self._schedules if schedule.announcement.is_wanted()]
-        budget, shortest_wait = (MAX_COPIES, BATCH_INTERVAL) if self._source.is_rate_limited else (inf, 0.0)
+        budget = MAX_COPIES if self._source.is_rate_limited else inf
+        shortest_wait = BATCH_INTERVAL if self._source.is_rate_limited else 0.0
         build_frames = self._source.frame_builder(last_pass)
         for schedule in self._schedules:
             if schedule.due > self._clock():
@@ -150,7 +152,8 @@ class Announcer(Worker, Watcher, Generic[Subject]):
         self._schedules = [schedule for schedule in self._schedules if schedule.due < inf]
         if not self._schedules:
             return None
-        return max(min(schedule.due for schedule in self._schedules) - self._clock(), shortest_wait)
+        next_due = min(schedule.due for schedule in self._schedules)
+        return max(next_due - self._clock(), shortest_wait)
 
 
 def announce_now(loop: LoopHandle, frames: Iterable[Frames]) -> int:

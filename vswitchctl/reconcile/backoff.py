@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
+# The retry delay, in seconds, starts at the minimum and doubles until it reaches the maximum.
 MIN_RETRY_INTERVAL = 0.5
 MAX_RETRY_INTERVAL = 30.0
-"""The retry delay, in seconds, starts at the minimum and doubles until it reaches the maximum."""
+
 
 MAX_DOUBLINGS = 32
 """The retry delay doubles at most this many times, because 1,024 doublings would overflow a float."""
@@ -73,10 +74,13 @@ class BackOff:
         # Cancel an overdue retry if its node or link is no longer failing.
         # An overdue retry that is never cancelled would wake the reconcile loop endlessly.
         overdue = {owner for owner, due in self._due.items() if due <= now}
-        for owner in ((tried | overdue) - failures) | overtaken | (tried & self._untried):
+        recovered = (tried | overdue) - failures
+        first_tried = tried & self._untried
+        for owner in recovered | overtaken | first_tried:
             self.succeeded(owner)
         self._untried |= failures - overtaken - tried - self._tries.keys()
-        for owner in failures - overtaken - (self._held_back - tried):
+        only_held_back = self._held_back - tried
+        for owner in failures - overtaken - only_held_back:
             if not self.waiting(owner, now):
                 self.failed(owner, now)
         self._held_back.clear()

@@ -87,7 +87,8 @@ class BootGuard(Watcher):
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
             # Wait until the host has configured the NIC, so that the daemon does not take it by mistake.
             # Only a NIC with the setting `shared_with_host` may join its bridge after a timeout.
-            if not expected or (present if deadline is None else now >= deadline):
+            is_wait_over = bool(present) if deadline is None else now >= deadline
+            if not expected or is_wait_over:
                 self._awaited.discard(nic)
             else:
                 record = str(self._records.used.directory / nic)

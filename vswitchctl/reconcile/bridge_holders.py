@@ -61,15 +61,12 @@ def interfaces_by_link(
     _: Topology, appended: Appended[Mapping[EntityId, EntityId]]
 ) -> Mapping[EntityId, EntityId]:
     """Map the ID of each link that leads to an interface to the ID of that interface."""
-    return {
-        **(appended.earlier or {}),
-        **{
-            Section.LINKS.id(link_name(link)): Section.INTERFACES.id(end)
-            for link in appended.entries
-            for end in link.ends
-            if ":" in end
-        },
-    }
+    interfaces = dict(appended.earlier or {})
+    for link in appended.entries:
+        for end in link.ends:
+            if ":" in end:
+                interfaces[Section.LINKS.id(link_name(link))] = Section.INTERFACES.id(end)
+    return interfaces
 
 
 def find_bridge_holders(
@@ -100,13 +97,14 @@ def _by_name(*topologies: Stored) -> Intent:
 
 def _with_idle_acls(current: BridgeHolders, former: BridgeHolders, intent: Intent) -> BridgeHolders:
     """Add the ACLs that are unused or shared now, because they keep the hit counts of their last holder."""
-    idle = {
-        number: holder
-        for number, holder in former.items()
-        if number[0] == "rules" and number not in current
-        if (stored := intent.get(holder.owner.topology)) is not None
-        and Section.ACLS.name_of(holder.owner.entity) in stored.topology.acls
-    }
+    idle = {}
+    for number, holder in former.items():
+        kind, _ = number
+        if kind != "rules" or number in current:
+            continue
+        stored = intent.get(holder.owner.topology)
+        if stored is not None and Section.ACLS.name_of(holder.owner.entity) in stored.topology.acls:
+            idle[number] = holder
     return {**current, **idle} if idle else current
 
 
@@ -149,7 +147,8 @@ class BridgeNumbers:
         holders = dict[str, BridgeHolders]()
         is_finished = True
         for bridge, declared in wanted.items():
-            holders[bridge] = former = self.holders.get(bridge, {})
+            former = self.holders.get(bridge, {})
+            holders[bridge] = former
             if declared == former:
                 continue
             current = _with_idle_acls(declared, former, intent)

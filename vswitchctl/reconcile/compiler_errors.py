@@ -114,7 +114,9 @@ class ContainedCompiler:
             desired = replace(desired, pending={**desired.pending, **self._waiting(desired, reasons)})
 
         def is_held(owner: Owner) -> bool:
-            return not with_underlay if carries_tunnels(owner) else owner.topology in reasons
+            if carries_tunnels(owner):
+                return not with_underlay
+            return owner.topology in reasons
 
         desired = with_held(replace(desired, faults=reasons), self._last, is_held, netlink, ovs)
         for name in faults:
@@ -131,7 +133,9 @@ class ContainedCompiler:
         If two topologies have conflicting tunnels, the key is used to blame the newer tunnels.
         """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
-        return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
+        was_compiled = tunnels in self._last.ends
+        has_ports = any(owner.topology == tunnels.owner.topology for owner in owners)
+        return was_compiled, has_ports
 
     def _record(self, stored: Stored, error: Exception, began: float) -> _Fault:
         """Record a failed compilation, and log the error unless the last attempt had the same error."""

@@ -92,13 +92,16 @@ class WiringPlanner:
 def _order_changes(
     links: Sequence[Change], ports: Sequence[Change], underlays: Sequence[Change]
 ) -> WiringPlan:
-    leaving = [c for c in ports if c.action is Action.REMOVE]
-    staying = (c for c in ports if c.kind is Kind.PORT and c.action is not Action.REMOVE)
-    arriving = {name for change in staying for name in _port_and_device_names(change.key, change.desired)}
+    leaving = [change for change in ports if change.action is Action.REMOVE]
+    arriving = set[str]()
+    for change in ports:
+        if change.kind is Kind.PORT and change.action is not Action.REMOVE:
+            arriving.update(_port_and_device_names(change.key, change.desired))
     moving = [
-        c
-        for c in leaving
-        if _is_port(c, Action.REMOVE) and not arriving.isdisjoint(_port_and_device_names(c.key, c.observed))
+        change
+        for change in leaving
+        if change.kind is Kind.PORT
+        and not arriving.isdisjoint(_port_and_device_names(change.key, change.observed))
     ]
     return WiringPlan(
         netlink_up=[
@@ -172,10 +175,11 @@ def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], O
 
     The host is disconnected if the veth device that should link it to the bridge could not be created.
     """
-    return any(
-        change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
-        for device, spec in desired.host_ports.items()
-    )
+    for device, spec in desired.host_ports.items():
+        is_affected = change.key.name in (device, host_port_peer(device))
+        if is_affected and read().devices.get(spec.port) != spec.owner:
+            return True
+    return False
 
 
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
@@ -185,21 +189,14 @@ def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     directly again.
     """
     ports = ovs.owned.ports
-    return [
-        Change(
-            Kind.PORT,
-            Action.REMOVE,
-            key,
-            port.owner,
-            None,
-            port,
-            "the port that connects the host to this uplink is missing",
-        )
-        for key, port in ports.items()
-        if key.name in netlink.devices
-        and host_port(key.name) not in netlink.devices
-        and PortKey(key.bridge, host_port_peer(key.name)) in ports
-    ]
+    reason = "the port that connects the host to this uplink is missing"
+    changes = []
+    for key, port in ports.items():
+        if key.name not in netlink.devices or host_port(key.name) in netlink.devices:
+            continue
+        if PortKey(key.bridge, host_port_peer(key.name)) in ports:
+            changes.append(Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, reason))
+    return changes
 
 
 def _port_and_device_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
@@ -208,10 +205,6 @@ def _port_and_device_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
     The device names are needed to detect a device that joins or leaves a bond.
     """
     return key.name, *spec.devices(key.name)
-
-
-def _is_port(change: Change, action: Action) -> bool:
-    return change.kind is Kind.PORT and change.action is action
 
 
 def _with_broken_pairs(netlink: ObservedNetlink) -> NetlinkState:
@@ -255,9 +248,9 @@ def _owner(key: Hashable, observed: Any) -> Owner:
 def difference(there: Any, wanted: Any) -> str:
     """Describe the differences between two device specifications, as in 'mtu 1500 -> 1400'."""
     if type(there) is not type(wanted):
-        return "damaged: " + (
-            "one end of the veth pair is missing or down" if isinstance(there, tuple) else "unreadable"
-        )
+        if isinstance(there, tuple):
+            return "damaged: one end of the veth pair is missing or down"
+        return "damaged: unreadable"
     parts = []
     for spec in fields(wanted):
         before = getattr(there, spec.name)

@@ -51,10 +51,14 @@ def partition_changes(
     changes: Iterable[Change], is_first: Callable[[Change], bool]
 ) -> tuple[list[Change], list[Change]]:
     """Return two lists: the changes for which `is_first` is true, and the remaining changes."""
-    groups: tuple[list[Change], list[Change]] = [], []
+    first = []
+    remaining = []
     for change in changes:
-        groups[not is_first(change)].append(change)
-    return groups
+        if is_first(change):
+            first.append(change)
+        else:
+            remaining.append(change)
+    return first, remaining
 
 
 @contextmanager
@@ -78,9 +82,8 @@ def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner
     tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
     todo = [change for change in after if change.owner in tried]
-    return {change.owner for change in todo} - {
-        change.owner for change in todo if _change_key(change) in tried_keys
-    }
+    repeating = {change.owner for change in todo if _change_key(change) in tried_keys}
+    return {change.owner for change in todo} - repeating
 
 
 def _change_key(change: Change) -> tuple[Kind, Action, object, Owner, object]:
@@ -263,7 +266,9 @@ class DevicePass:
         """
         if change.kind is not Kind.UNDERLAY or change.desired is None:
             return False
-        needed = {change.desired.device, *([change.key] if change.desired.has_bridge else [])}
+        needed = {change.desired.device}
+        if change.desired.has_bridge:
+            needed.add(change.key)
         return not self.netlink.devices.keys() >= needed
 
     def remove(self) -> None:
@@ -352,9 +357,8 @@ class DevicePass:
         failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
         # If a failed change was not retried in this pass, keep its previous error message.
         last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
-        failures |= {
-            owner: last_failures[owner] for owner in failures.keys() & last_failures.keys() - self._tried
-        }
+        for owner in failures.keys() & (last_failures.keys() - self._tried):
+            failures[owner] = last_failures[owner]
         faults = {whole_topology(name): reason for name, reason in self.desired.faults.items()}
         new_failures = {**self._failures, **self._flows.failures, **faults}
         failures |= new_failures
@@ -364,7 +368,8 @@ class DevicePass:
         self._backoff.note(failures.keys(), tried, self.overtaken)
         # A VM that has started during this pass has not failed. The next pass plugs it.
         seen = {change.owner for change in self._initial_plan} | tried | last_failures.keys()
-        for owner in ({change.owner for change in plan} & failures.keys()) - seen - new_failures.keys():
+        unfinished = {change.owner for change in plan} & failures.keys()
+        for owner in unfinished - seen - new_failures.keys():
             pending[owner] = failures.pop(owner)
         bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)
         degraded = {owner: Remark("in-sync", "; ".join(fault)) for owner, fault in bonds if fault}

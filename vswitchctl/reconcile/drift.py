@@ -33,8 +33,11 @@ class Drift:
 
     @property
     def text(self) -> str:
+        listed = list(self.what[:MAX_LISTED_RESOURCES])
         more = len(self.what) - MAX_LISTED_RESOURCES
-        return "; ".join([*self.what[:MAX_LISTED_RESOURCES], *([f"and {more} more"] if more > 0 else [])])
+        if more > 0:
+            listed.append(f"and {more} more")
+        return "; ".join(listed)
 
 
 class _Difference(NamedTuple):
@@ -57,14 +60,12 @@ def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Dr
     for difference in differences:
         if settled(before, difference.owner):
             by_owner[difference.owner].append(difference)
-    return tuple(
-        Drift(
-            owner,
-            tuple({item.resource or item.what: item.what for item in items}.values()),
-            frozenset(item.bridge for item in items if item.bridge),
-        )
-        for owner, items in by_owner.items()
-    )
+    drifts = []
+    for owner, items in by_owner.items():
+        last_of_each_resource = {item.resource or item.what: item.what for item in items}
+        bridges = frozenset(item.bridge for item in items if item.bridge)
+        drifts.append(Drift(owner, tuple(last_of_each_resource.values()), bridges))
+    return tuple(drifts)
 
 
 def settled(done: Pass, owner: Owner) -> bool:
@@ -152,7 +153,8 @@ def _find_flow_drift(
             for prefix, count in counts.items():
                 number = int.from_bytes(prefix, "big") << RULE_BITS
                 owner = now.cookies.get(number) or was.cookies.get(number) or now.ovs.bridges[bridge].owner
-                text = (_ONE_FLOW if count == 1 else _SEVERAL_FLOWS)[word].format(count=count, bridge=bridge)
+                messages = _ONE_FLOW if count == 1 else _SEVERAL_FLOWS
+                text = messages[word].format(count=count, bridge=bridge)
                 yield _Difference(owner, text, bridge)
 
 
@@ -164,7 +166,7 @@ The extraction must be fast, because it may run for 100,000 flows.
 
 
 def _drifted_flow_values(
-    delta: Delta[FlowKey, FlowValue], gone: FlowTable, come: FlowTable
+    delta: Delta[FlowKey, FlowValue], old_flows: FlowTable, new_flows: FlowTable
 ) -> Iterator[tuple[str, Iterable[FlowValue]]]:
     """Yield the flows that other programs changed, grouped as 'missing', 'altered' or 'not declared'.
 
@@ -176,10 +178,10 @@ def _drifted_flow_values(
         if not is_blocked(cookie(found)) and not is_blocked(cookie(wanted))
     }
     for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
-        if not gone and not come:
+        if not old_flows and not new_flows:
             yield word, flows.values()
         else:
-            yield word, (value for key, value in flows.items() if gone.get(key) == come.get(key))
+            yield word, (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key))
 
 
 def _find_meter_drift(

@@ -7,9 +7,9 @@ other VMs. That result is also lost when the daemon restarts.
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import fields, replace
-from ipaddress import ip_interface
+from ipaddress import IPv4Address, IPv6Address, ip_interface
 from typing import Any, TypeVar
 
 from vswitchctl.model.entity_id import Section
@@ -22,6 +22,7 @@ from vswitchctl.model.state.resources import (
     OvsState,
     Owner,
     PortKey,
+    RouteSpec,
     TunnelEnds,
 )
 from vswitchctl.reconcile.device_diff import WiringPlan, lost_uplinks
@@ -55,12 +56,14 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
             if not matching:
                 continue
             remotes = {ip_interface(spec.remote).ip for spec, _ in matching}
-            routes, kernel_routes = (
-                tuple(route for route in sorted(table, key=str) if ip_interface(route.to).ip in remotes)
-                for table in (underlay.routes, underlay.kernel_routes)
-            )
+            routes = _routes_to(remotes, underlay.routes)
+            kernel_routes = _routes_to(remotes, underlay.kernel_routes)
             udp_ports = tuple(sorted({spec.port for spec, userspace in matching if userspace}))
             yield TunnelEnds(owner, underlay.device, address, 0, routes, udp_ports, kernel_routes)
+
+
+def _routes_to(remotes: Set[IPv4Address | IPv6Address], routes: Iterable[RouteSpec]) -> tuple[RouteSpec, ...]:
+    return tuple(route for route in sorted(routes, key=str) if ip_interface(route.to).ip in remotes)
 
 
 def with_held(

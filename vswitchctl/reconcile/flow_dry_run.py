@@ -17,7 +17,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import Flow, FlowKey, FlowTable, FlowValue, PartedTable, cookie
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.intent import Stored
@@ -46,14 +46,10 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
     """
     name = device_name("", "probe", datapath)
     spec = OvsBridgeSpec(Owner(topology, Section.NODES.id(name)), datapath)
-    add = Change(
-        Kind.BRIDGE,
-        Action.ADD,
-        name,
-        spec.owner,
-        spec,
-        None,
-        "vswitchctl creates this temporary bridge to test which flows the datapath supports",
+    purpose = "vswitchctl creates this temporary bridge to test which flows the datapath supports"
+    add = Change(Kind.BRIDGE, Action.ADD, name, spec.owner, spec, None, purpose)
+    remove = Change(
+        Kind.BRIDGE, Action.REMOVE, name, spec.owner, None, spec, "the datapath test has finished"
     )
     refused = ovs.apply([add])
     if refused:
@@ -68,19 +64,7 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
     finally:
         # If the test bridge cannot be deleted now, leave it for the next reconcile pass to delete.
         with suppress(Unreachable):
-            ovs.apply(
-                [
-                    Change(
-                        Kind.BRIDGE,
-                        Action.REMOVE,
-                        name,
-                        spec.owner,
-                        None,
-                        spec,
-                        "the datapath test has finished",
-                    )
-                ]
-            )
+            ovs.apply([remove])
 
 
 MAX_LISTED_ENTITIES = 3
@@ -112,7 +96,7 @@ class Refused(NamedTuple):
 
     bridge: str
     datapath: str
-    entities: tuple[tuple[str, str | None], ...]
+    entities: tuple[tuple[EntityId, str | None], ...]
     what: str
     app: str
     table: str
@@ -158,15 +142,14 @@ def check_flows_supported(
                 else:
                     new_flows = _new_or_changed_flows(loop.flows(bridge).owned, target)
                 for group in rehearsal.refused(NewFlows(bridge, spec, stays, new_flows, target)):
-                    named = ", ".join(
-                        f"{name} ({at})" if at else name for name, at in group.entities[:MAX_LISTED_ENTITIES]
-                    )
-                    more = (
-                        f" and {len(group.entities) - MAX_LISTED_ENTITIES} more"
-                        if len(group.entities) > MAX_LISTED_ENTITIES
-                        else ""
-                    )
-                    raise Conflict(f"{named}{more}: {group.found}", group.remedy)
+                    raise Conflict(f"{_list_entities(group)}: {group.found}", group.remedy)
+
+
+def _list_entities(group: Refused) -> str:
+    listed = group.entities[:MAX_LISTED_ENTITIES]
+    text = ", ".join(f"{entity} ({source})" if source else entity for entity, source in listed)
+    more = len(group.entities) - len(listed)
+    return f"{text} and {more} more" if more else text
 
 
 def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
@@ -226,7 +209,7 @@ class FlowDryRun:
         datapath = question.spec.datapath_type
         bridge = self._choose_test_bridge(question)
         accepted = self._accepted[datapath]
-        (probed_at, cached_kinds) = self._loop.preview.probed.get(datapath, (-inf, set()))
+        probed_at, cached_kinds = self._loop.preview.probed.get(datapath, (-inf, set()))
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
             accepted |= cached_kinds & kinds.keys()
         samples = {
@@ -236,28 +219,27 @@ class FlowDryRun:
         }
         if not samples:
             return []
-        by_reason = defaultdict[tuple[str, str, str, str], list[tuple[str, str | None]]](list)
+        by_reason = defaultdict[tuple[str, str, str, str], list[tuple[EntityId, str | None]]](list)
         rehearse = self._create_tester(question, bridge)
         refusals = rehearse(samples)
         for key, message in refusals.items():
-            flows = [
-                Flow(similar, question.flows[similar])
-                for similar in kinds[self._kind(key, question.flows[key])]
-            ]
-            code = next(iter(re.findall(r"OFP[A-Z]+_[A-Z_]+", message)[-1:]), message)
-            reason = (
-                _find_unsupported_part(Flow(key, samples[key]), rehearse),
-                _find_app(question, key),
-                describe(flows[0]).table_name,
-            )
-            by_reason[*reason, code] += [
+            similar_keys = kinds[self._kind(key, question.flows[key])]
+            flows = [Flow(similar, question.flows[similar]) for similar in similar_keys]
+            codes = re.findall(r"OFP[A-Z]+_[A-Z_]+", message)
+            code = codes[-1] if codes else message
+            what = _find_unsupported_part(Flow(key, samples[key]), rehearse)
+            app = _find_app(question, key)
+            table = describe(flows[0]).table_name
+            by_reason[what, app, table, code] += [
                 _find_entity(self._stored, flow, self._desired, question.bridge) for flow in flows
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
         if bridge is None:
             self._loop.preview.probed[datapath] = monotonic(), accepted
-        place = question.bridge, datapath
-        return [Refused(*place, tuple(dict.fromkeys(names)), *reason) for reason, names in by_reason.items()]
+        return [
+            Refused(question.bridge, datapath, tuple(dict.fromkeys(entities)), what, app, table, code)
+            for (what, app, table, code), entities in by_reason.items()
+        ]
 
     def _choose_test_bridge(self, question: NewFlows) -> str | None:
         """Choose a connected bridge on which to test the flows, or return None if there is none.
@@ -270,7 +252,10 @@ class FlowDryRun:
             name for name, spec in sorted(self._ovs.owned.bridges.items()) if spec.datapath_type == datapath
         ]
         candidates = (question.bridge, *same_datapath) if question.there else same_datapath
-        return next((name for name in candidates if self._loop.openflow.connected(name)), None)
+        for name in candidates:
+            if self._loop.openflow.connected(name):
+                return name
+        return None
 
     def _create_tester(self, question: NewFlows, bridge: str | None) -> FlowTester:
         """Return a function that tests flows on a bridge. If `bridge` is None, use a temporary bridge."""
@@ -304,11 +289,18 @@ def _find_app(question: NewFlows, key: FlowKey) -> str:
     )
 
 
-def _find_entity(stored: Stored, flow: Flow, desired: DesiredState, bridge: str) -> tuple[str, str | None]:
+def _find_entity(
+    stored: Stored, flow: Flow, desired: DesiredState, bridge: str
+) -> tuple[EntityId, str | None]:
     """Return the node, link or ACL that a flow implements, and its line in the topology file.
 
     A flow with an unknown cookie is attributed to its bridge.
     """
     origin = resolve(cookie(flow.value), desired.cookies)
-    entity, rule = (Section.NODES.id(bridge), 0) if origin is None else (origin[0].entity, origin[1])
+    if origin is None:
+        entity = Section.NODES.id(bridge)
+        rule = 0
+    else:
+        owner, rule = origin
+        entity = owner.entity
     return entity, stored.source(entity, rule)

@@ -122,7 +122,7 @@ class FlowPass:
             self._mark_unreachable(bridge, error)
         for bridge in bridges:
             if bridge not in self._unreachable_bridges:
-                self._run_step(bridge, self._look)
+                self._run_step(bridge, self._learn_zone_users)
 
     def _held(self) -> list[str]:
         """Return the bridges of topologies that do not compile."""
@@ -148,7 +148,8 @@ class FlowPass:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
             for bridge, uses in self._handover.waiting.items():
-                if bridge != held and (zones := used.intersection(zone for zone, _ in uses)):
+                zones = used.intersection(zone for zone, _ in uses)
+                if bridge != held and zones:
                     kept |= zones
                     topology = self._desired.ovs.bridges[held].owner.topology
                     reason = (
@@ -163,7 +164,9 @@ class FlowPass:
 
         An incremental update would miss these flows if the zone's new holder has the same name.
         """
-        for bridge, spec in self._desired.ovs.bridges.items() if self._zones.to_block else ():
+        if not self._zones.to_block:
+            return
+        for bridge, spec in self._desired.ovs.bridges.items():
             if spec.owner.topology in self._zones.to_block:
                 self.replica.unsettle(bridge)
                 self._previous_flows.pop(bridge, None)
@@ -203,7 +206,7 @@ class FlowPass:
         self._unreachable_bridges.add(bridge)
         self._bridge_failed(bridge, str(error))
 
-    def _look(self, bridge: str) -> None:
+    def _learn_zone_users(self, bridge: str) -> None:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
     def _update_flows(self, bridge: str) -> None:
@@ -229,7 +232,7 @@ class FlowPass:
         self._prepare_unused_zones(bridge, uses)
         desired = self._handover.closed(bridge, whole, uses)
         if desired is not whole or observed.owned != whole:
-            self._make(bridge, desired, observed.owned, observed.foreign, whole=True)
+            self._install_flows(bridge, desired, observed.owned, observed.foreign, whole=True)
             if desired is not whole or self.replica.flows(bridge).owned != desired:
                 return
         self.replica.settle_whole(bridge, target)
@@ -247,13 +250,13 @@ class FlowPass:
         )
         if any(conflicts) or not self._prepare_unused_zones(bridge, zone_uses(new)):
             return False
-        self._make(bridge, new, old, {})
+        self._install_flows(bridge, new, old, {})
         installed = self.replica.flows(bridge)
         return installed is observed and all(
             installed.owned.get(key) == new.get(key) for key in old.keys() | new.keys()
         )
 
-    def _make(
+    def _install_flows(
         self, bridge: str, desired: FlowTable, there: FlowTable, foreign: FlowTable, *, whole: bool = False
     ) -> None:
         """Install a bridge's desired flows in one OpenFlow bundle, and verify the result.
@@ -428,7 +431,8 @@ class FlowPass:
             for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
                 self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
             # A zone that was flushed for one bridge is not flushed again, because it may be in use already.
-            uses = {use for use in self._zones.grantable(self._handover.uses()) if use[0] not in held_zones}
+            grantable = self._zones.grantable(self._handover.uses())
+            uses = {(zone, user) for zone, user in grantable if zone not in held_zones}
             blocker = self._old_users(ovs) if self._zones.had_another(uses) else ""
             if blocker:
                 raise Unreachable(f"cannot reuse a conntrack zone yet: {blocker}")
@@ -436,8 +440,9 @@ class FlowPass:
                 self._flush(uses, waiting)
         except RetryableError as error:
             # Record the error only for reachable bridges, as unreachable bridges already have an error.
-            for bridge in (name for name in waiting if name not in self._unreachable_bridges):
-                self._bridge_failed(bridge, str(error))
+            for bridge in waiting:
+                if bridge not in self._unreachable_bridges:
+                    self._bridge_failed(bridge, str(error))
             return
         for bridge in waiting:
             self._run_step(bridge, self._update_flows)

@@ -26,6 +26,12 @@ Entry = tuple[Any, Holder]
 """A number and its holder. The number may be any value that JSON can store."""
 
 
+def _parse_holder(fields: list[Any]) -> Holder:
+    """Restore a holder, whose tuples JSON has turned into lists."""
+    owner, tenant, network, domain, subnets = fields
+    return Holder(Owner(*owner), tenant, network, domain, tuple(tuple(subnet) for subnet in subnets))
+
+
 class HolderFile:
     """A file that lists numbers with their holders. Without a directory, nothing is saved."""
 
@@ -40,10 +46,8 @@ class HolderFile:
         if self._path is None:
             return []
         try:
-            return [
-                (number, Holder(Owner(*owner), tenant, network, domain, tuple(map(tuple, subnets))))
-                for number, (owner, tenant, network, domain, subnets) in json.loads(self._path.read_bytes())
-            ]
+            rows = json.loads(self._path.read_bytes())
+            return [(number, _parse_holder(fields)) for number, fields in rows]
         except FileNotFoundError:
             return []
         except (OSError, ValueError, TypeError) as error:

@@ -96,9 +96,8 @@ class HostProtection:
         added, failed = self._netlink.repair_filters(self._read_foreign_devices())
         if added:
             names = [protection.device for protection in added[:MAX_NAMED_DEVICES]]
-            more = (
-                f" and {counted(len(added) - len(names), 'more device')}" if len(added) > len(names) else ""
-            )
+            unnamed = len(added) - len(names)
+            more = f" and {counted(unnamed, 'more device')}" if unnamed else ""
             LOG.info(
                 "to protect the host's IP stack, vswitchctl added a filter to these devices: %s",
                 ", ".join(names) + more,

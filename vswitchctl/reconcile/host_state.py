@@ -109,13 +109,12 @@ def with_underlays(
 def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str]:
     """Return the host's network devices that serve as bridge uplinks, excluding the tunnel underlay."""
     candidates = netlink.addressed.keys() | (netlink.taps.keys() - netlink.owned.taps.keys())
-    return frozenset(
-        name
-        for name in candidates - ovs.owned.bridges.keys()
-        if (owner := ovs.names.get(name)) is not None
-        and not carries_tunnels(owner)
-        and netlink.devices.get(name) is None
-    )
+    uplinks = set()
+    for name in candidates - ovs.owned.bridges.keys():
+        owner = ovs.names.get(name)
+        if owner is not None and not carries_tunnels(owner) and netlink.devices.get(name) is None:
+            uplinks.add(name)
+    return frozenset(uplinks)
 
 
 def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteSpec]:
@@ -262,14 +261,17 @@ class HostState:
         datapath = self.system_datapath(ovs)
         vms = self._same_vms(vms)
         moved = self._same_moved(frozenset(netlink.owned.host_ports))
-        host_facts = bridges, self.host, devices, TRANSFERRED_ZONES.value_in(self.submitted)
+        # `Latest` takes only positional arguments, so these follow the order of the fields of `Facts`.
         return self._facts(
             ovs.ofports,
             datapath,
             vms,
-            *host_facts,
-            self._placeholder_facts,
-            self._placeholder_facts,
+            bridges,
+            self.host,
+            devices,
+            TRANSFERRED_ZONES.value_in(self.submitted),
+            self._placeholder_facts,  # used
+            self._placeholder_facts,  # heard
             moved,
             self._missing_modules,
             FAILED_PROBES.value_in(self.submitted),
@@ -281,7 +283,8 @@ class HostState:
         mismatches = find_tap_mismatches(domains, netlink)
         if mismatches != self._libvirt_mismatches:
             self._libvirt_mismatches = mismatches
-            libvirt.look_again(mismatches[1])
+            _, vms_without_tap = mismatches
+            libvirt.look_again(vms_without_tap)
         return self._vms(domains, netlink, ovs, VM_ADMISSION.value_in(self.submitted))
 
     def _read_moved_vms(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
@@ -372,7 +375,8 @@ class HostState:
     def _run_compiler(
         self, intent: Intent, facts: Facts, ovs: ObservedOvs, netlink: ObservedNetlink
     ) -> DesiredState:
-        keep = self._expected[0] if time.monotonic() < self._expected[1] else ""
+        expected_topology, expiry = self._expected
+        keep = expected_topology if time.monotonic() < expiry else ""
         return self._compiler.compile(intent, facts, netlink, ovs, keep)
 
     def _with_unconnected_nodes(self, desired: DesiredState, intent: Intent) -> DesiredState:

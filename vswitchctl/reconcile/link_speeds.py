@@ -23,12 +23,12 @@ class LinkSpeeds:
 
     def changed(self, desired: DesiredState) -> bool:
         """Read the facts again, and return True if they have changed. Raises Unreachable."""
-        devices = {
-            device
-            for key, port in (desired.ovs.ports.items() if desired.uplinks else ())
-            if port.queues is not None
-            for device in desired.uplinks.intersection(port.devices(key.name))
-        }
+        if not desired.uplinks:
+            return False
+        devices = set[str]()
+        for key, port in desired.ovs.ports.items():
+            if port.queues is not None:
+                devices |= desired.uplinks.intersection(port.devices(key.name))
         if not devices:
             return False
         known = {**self.known, **self._netlink.speeds(devices)}

@@ -69,15 +69,9 @@ class DeadTunnels:
         ovs-vswitchd does not clear a failure.
         """
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
-        self.next_due = min(
-            (
-                since + TUNNEL_STARTUP_TIMEOUT
-                for since in self._since.values()
-                if since + TUNNEL_STARTUP_TIMEOUT > now
-            ),
-            default=None,
-        )
-        return frozenset(key for key, since in self._since.items() if since + TUNNEL_STARTUP_TIMEOUT <= now)
+        deadlines = {key: since + TUNNEL_STARTUP_TIMEOUT for key, since in self._since.items()}
+        self.next_due = min((deadline for deadline in deadlines.values() if deadline > now), default=None)
+        return frozenset(key for key, deadline in deadlines.items() if deadline <= now)
 
 
 LOG = logging.getLogger(__name__)
@@ -102,6 +96,17 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
         }
     changed = stored.topology.model_copy(update={"acls": acls})
     return {entry.cookie: entry.rule for entry in rules_of(changed, stored.places)}
+
+
+def _status_and_reason(outcome: Outcome) -> tuple[str, str]:
+    """Return the sync status of a topology, and the first reason why it has failed or is pending."""
+    reasons = [*outcome.failures.values(), *outcome.pending.values()]
+    reason = reasons[0] if reasons else ""
+    if outcome.verified:
+        return "in-sync", reason
+    if outcome.failures:
+        return "failed", reason
+    return "pending", reason
 
 
 def is_switch_over(before: Intent, now: Intent) -> bool:
@@ -240,11 +245,20 @@ class Loop:
             return self.snapshot()
 
     def at(self, bridge: str) -> LoopHandle:
-        return (None if self.remote is None else self.remote.at(bridge)) or self
+        if self.remote is None:
+            return self
+        return self.remote.at(bridge) or self
 
     def hangs(self) -> dict[str, Activity]:
-        loops: tuple[LoopHandle, ...] = (self, *(() if self.remote is None else self.remote.loops()))
-        return {loop.host: hang for loop in loops if (hang := loop.snapshot().hang) is not None}
+        loops: list[LoopHandle] = [self]
+        if self.remote is not None:
+            loops += self.remote.loops()
+        hangs = {}
+        for loop in loops:
+            hang = loop.snapshot().hang
+            if hang is not None:
+                hangs[loop.host] = hang
+        return hangs
 
     def ofports(self) -> Mapping[PortKey, int]:
         local = self.ovs.read().ofports
@@ -430,19 +444,19 @@ class Loop:
         )
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)
-        self.failed_ports = dead = self._dead_tunnels(
-            {} if done.ovs is None else done.ovs.down, time.monotonic()
-        )
+        down = {} if done.ovs is None else done.ovs.down
+        dead = self._dead_tunnels(down, time.monotonic())
+        self.failed_ports = dead
         if self._settings is not None:
             domains = done.domains or ObservedDomains()
             inputs = SettingInputs(self.host, intent, devices.desired, devices.netlink, domains, dead)
             done = replace(done, outcomes=self._settings.judge(inputs, done.outcomes))
         for name, outcome in done.outcomes.items():
             if name in full_intent and not outcome.gone:
-                reason = next(iter([*outcome.failures.values(), *outcome.pending.values()]), "")
-                status = "in-sync" if outcome.verified else "failed" if outcome.failures else "pending"
+                status, reason = _status_and_reason(outcome)
                 self.store.report(name, outcome.generation, status, reason)
-        self.store.report_removed(*parts(done.outcomes))
+        remaining, undeleted = parts(done.outcomes)
+        self.store.report_removed(remaining, undeleted)
         tunnels = {**done.desired.tunnels, **done.desired.lan_uplinks}
         self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
         self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
@@ -450,10 +464,8 @@ class Loop:
 
     def _edited_topologies(self, intent: Intent) -> set[str]:
         """Return the names of the topologies that were added, deleted or updated since the last pass."""
-        before, now = (
-            {name: stored.generation for name, stored in topologies.items()}
-            for topologies in (self._known, intent)
-        )
+        before = {name: stored.generation for name, stored in self._known.items()}
+        now = {name: stored.generation for name, stored in intent.items()}
         return {name for name, _ in before.items() ^ now.items()}
 
     def _record_intent(self, intent: Intent) -> None:
@@ -484,7 +496,8 @@ class Loop:
     def _begin(self, name: str, more: int) -> Progress:
         self.lock.progress(f"applying changes ({name})")
         with self._wake:
-            self._step = step = PassStep(self._step.done, self._step.total + more, name)
+            step = PassStep(self._step.done, self._step.total + more, name)
+            self._step = step
             self._wake.notify_all()
         for watcher in self._watchers:
             watcher.step(step)

@@ -21,12 +21,16 @@ LOG = logging.getLogger(__name__)
 def doubtful_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> set[Owner]:
     """Return the owners of the ports that lack a number or have an error, although no device is missing."""
     ports = ovs.owned.ports
-    return {
-        ports[key].owner
-        for key in (ports.keys() - ovs.ofports.keys()) | (ports.keys() & ovs.errors.keys())
-        if key.bridge in ovs.owned.bridges
-        and (key not in ovs.errors or all(name in netlink.devices for name in ports[key].devices(key.name)))
-    }
+    unnumbered = ports.keys() - ovs.ofports.keys()
+    with_error = ports.keys() & ovs.errors.keys()
+    owners = set()
+    for key in unnumbered | with_error:
+        if key.bridge not in ovs.owned.bridges:
+            continue
+        port = ports[key]
+        if key not in ovs.errors or all(name in netlink.devices for name in port.devices(key.name)):
+            owners.add(port.owner)
+    return owners
 
 
 class LostStatus:

@@ -70,8 +70,10 @@ class ReleasedState:
             owners = {holder.owner for (kind, _), holder in self._current.items() if kind == "port"}
             if any(self._released["port", port].owner in owners for port in ports):
                 tables.add(L2_LEARNED.id)
+        if not tables:
+            return
         keys = []
-        for key, value, *_ in self._openflow.dump_tables(self._bridge, tables) if tables else ():
+        for key, value, *_ in self._openflow.dump_tables(self._bridge, tables):
             if key[0] == AUDIT_RECORD.id:
                 is_released = cookie(value) in audits
             else:
@@ -91,7 +93,10 @@ class ReleasedState:
         numbers = self._reassigned("meter")
         installed = self._replica.meters(self._bridge).owned if numbers else {}
         meters = {number: installed[number] for number in numbers & installed.keys()}
-        if meters and (refused := self._openflow.apply_meters(self._bridge, meters, meters, ())):
+        if not meters:
+            return
+        refused = self._openflow.apply_meters(self._bridge, meters, meters, ())
+        if refused:
             raise ApplyError(f"the switch refused to reset a meter: {min(refused.values())}")
 
     def _reset_hit_counts(self) -> None:
@@ -106,9 +111,10 @@ class ReleasedState:
             return
         installed = self._replica.flows(self._bridge).owned
         flows = {key: value for key, value in installed.items() if without_rule(cookie(value)) in cookies}
+        resetting = {key: with_reset_counts(value) for key, value in flows.items()}
+        self._change_flows(resetting, (), "reset the counters of a flow")
         # Open vSwitch stores the flag with the flow (OFPUTIL_FF_STATE in ofp-flow.h), so remove it again.
-        for version in ({key: with_reset_counts(value) for key, value in flows.items()}, flows):
-            self._change_flows(version, (), "reset the counters of a flow")
+        self._change_flows(flows, (), "reset the counters of a flow")
         counted = self._openflow.counts(self._bridge, RULE_TABLES)
         self._openflow.forget_counts([mark for mark in counted if without_rule(mark) in cookies])
 

@@ -29,7 +29,10 @@ NO_USER: Final = 0
 
 
 def _find(holders: Collection[Holder], user: int) -> Holder | None:
-    return next((holder for holder in holders if cookie(holder.owner) == user), None)
+    for holder in holders:
+        if cookie(holder.owner) == user:
+            return holder
+    return None
 
 
 class Zones:
@@ -123,7 +126,8 @@ class Zones:
     def grantable(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
         """Return the uses that a flush would satisfy now, with at most one user for each zone."""
         waiting = sorted(use for use in self.not_flushed(uses) if not self.is_contested(use))
-        return set(dict(waiting).items())
+        user_by_zone = dict(waiting)
+        return set(user_by_zone.items())
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
         """Record the new user of each flushed conntrack zone, before its flows are installed."""
@@ -165,7 +169,10 @@ def pick_bridge_per_datapath(datapaths: Mapping[str, str]) -> list[str]:
 
     Bridges of the same type share a conntrack table, so one bridge is enough to access that table.
     """
-    return sorted({kind: bridge for bridge, kind in sorted(datapaths.items(), reverse=True)}.values())
+    first_bridges: dict[str, str] = {}
+    for bridge, datapath in sorted(datapaths.items()):
+        first_bridges.setdefault(datapath, bridge)
+    return sorted(first_bridges.values())
 
 
 def bridge_by_datapath(bridges: Mapping[str, OvsBridgeSpec]) -> dict[str, str]:

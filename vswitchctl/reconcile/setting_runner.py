@@ -122,7 +122,9 @@ class SettingRunner(Watcher):
         """Keep each deleted topology in the outcomes until its items are gone. Hold the lock."""
         leftovers = defaultdict[str, dict[Owner, str]](dict)
         for run in self._runs:
-            for item in run.attempt.wanted.values() if run.setting.awaits_removal else ():
+            if not run.setting.awaits_removal:
+                continue
+            for item in run.attempt.wanted.values():
                 if item.owner is not None and item.owner.topology not in inputs.intent:
                     leftovers[item.owner.topology][item.owner] = run.setting.describe_waiting(item.value)
                     self._awaited.add(run)
@@ -178,13 +180,16 @@ class SettingRunner(Watcher):
                     run.started_for = _generations(inputs)
 
     def _run(self, run: _Run, wanted: _Items, inputs: SettingInputs, must_apply: bool) -> None:
-        before = attempt = run.attempt
+        before = run.attempt
+        attempt = before
         setting = run.setting
         pause = math.inf
         is_reachable = True
         try:
-            if must_apply or not (pause := setting.poll()):
-                must_apply = True
+            if not must_apply:
+                pause = setting.poll()
+                must_apply = not pause
+            if must_apply:
                 attempt = Attempt(wanted, _converge(setting, wanted, inputs))
                 pause = setting.poll()
         except Unreachable as error:
@@ -202,13 +207,14 @@ class SettingRunner(Watcher):
         with self._lock:
             if not is_reachable or (must_apply and attempt.problems):
                 delay = min(retry_delay(run.failures), MAX_RETRY_DELAY, setting.check_interval)
-                run.failures = run.failures + 1
+                run.failures += 1
                 run.next_check = now + delay
             elif must_apply:
                 run.failures = 0
                 run.next_check = now + setting.check_interval if wanted else math.inf
             if attempt is not before:
-                run.attempt, run.generations = attempt, _generations(inputs)
+                run.generations = _generations(inputs)
+                run.attempt = attempt
             run.next_poll = now + pause
             run.thread = None
             if inputs is not self._inputs or run.has_drifted:
@@ -271,19 +277,21 @@ def _unapplied(run: _Run, wanted: _Items, generations: Mapping[str, int]) -> Ite
         problem = run.attempt.problems.get(key)
         topology = item.owner.topology
         has_failed = problem is not None and problem.status == "failed"
-        if not run.attempt.covers(key, item) or (
-            has_failed and run.generations.get(topology) != generations[topology]
-        ):
+        is_edited = run.generations.get(topology) != generations[topology]
+        if not run.attempt.covers(key, item) or (has_failed and is_edited):
             yield item.owner, run.setting.describe_waiting(item.value)
 
 
 def _owned_problems(attempt: Attempt, wanted: _Items) -> list[tuple[Owner, Problem]]:
     """Return the problems of the items that are still wanted and have an owner."""
-    return [
-        (item.owner, problem)
-        for key, item in wanted.items()
-        if item.owner is not None and (problem := item.obstacle or attempt.problems.get(key))
-    ]
+    problems = []
+    for key, item in wanted.items():
+        if item.owner is None:
+            continue
+        problem = item.obstacle or attempt.problems.get(key)
+        if problem:
+            problems.append((item.owner, problem))
+    return problems
 
 
 def _log_new_problems(before: Attempt, attempt: Attempt) -> None:

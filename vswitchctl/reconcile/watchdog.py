@@ -86,7 +86,8 @@ class WatchedLock:
         deadline = inf if timeout < 0 else time.monotonic() + timeout
         wait = 0.0
         while not self._lock.acquire(timeout=wait):
-            if not outlast_hang and (hang := self.hang()) is not None:
+            hang = None if outlast_hang else self.hang()
+            if hang is not None:
                 raise Unreachable(hang.reason, REMEDY)
             wait = min(CHECK_INTERVAL, deadline - time.monotonic())
             if wait <= 0:
@@ -127,7 +128,10 @@ class WatchedLock:
     def hang(self) -> Activity | None:
         """Return the step in which the reconcile loop is stuck, or None if the loop is not stuck."""
         now = time.monotonic()
-        return next((work for work in (self._holder, self._unlocked) if work and work.deadline < now), None)
+        for activity in (self._holder, self._unlocked):
+            if activity is not None and activity.deadline < now:
+                return activity
+        return None
 
     def _activity(self, thread: int, step: str, wait: float = 0.0) -> Activity:
         now = time.monotonic()
@@ -173,9 +177,10 @@ def _stacks(hang: Activity) -> str:
     """Return the stack traces of the hanging thread and of the reconcile loop's worker threads."""
     # sys._current_frames is a documented function, although its name begins with an underscore.
     frames = sys._current_frames()
-    return "".join(
-        f"Stack of thread '{thread.name}':\n{''.join(traceback.format_stack(frames[thread.ident]))}"
-        for thread in threading.enumerate()
-        if thread.ident in frames
-        and (thread.ident == hang.thread or thread.name.startswith(("beside_", "flows_")))
-    ).rstrip()
+    text = ""
+    for thread in threading.enumerate():
+        is_involved = thread.ident == hang.thread or thread.name.startswith(("beside_", "flows_"))
+        if thread.ident in frames and is_involved:
+            stack = "".join(traceback.format_stack(frames[thread.ident]))
+            text += f"Stack of thread '{thread.name}':\n{stack}"
+    return text.rstrip()

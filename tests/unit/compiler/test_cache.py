@@ -12,7 +12,8 @@ from vswitchctl.compiler.inputs import FACT_INPUTS
 from vswitchctl.errors import InternalError
 from vswitchctl.model.state.resources import Facts
 
-WORDS, SUFFIX = Value[list[str]]("words"), Value[str]("suffix")
+WORDS = Value[list[str]]("words")
+SUFFIX = Value[str]("suffix")
 
 
 def cache_with(*words: str) -> Cache:
@@ -22,7 +23,8 @@ def cache_with(*words: str) -> Cache:
 
 
 def test_a_step_runs_again_only_after_its_own_input_changed() -> None:
-    cache, copied = cache_with("a"), Step(list, Step(list, WORDS))
+    cache = cache_with("a")
+    copied = Step(list, Step(list, WORDS))
     first = cache.get(copied)
     cache.set(SUFFIX, "!")
     assert cache.get(copied) is first
@@ -31,7 +33,8 @@ def test_a_step_runs_again_only_after_its_own_input_changed() -> None:
 
 
 def test_an_equal_result_does_not_run_later_steps() -> None:
-    cache, distinct = cache_with("a"), Step(list, Step(set, WORDS, compare=True))
+    cache = cache_with("a")
+    distinct = Step(list, Step(set, WORDS, compare=True))
     first = cache.get(distinct)
     cache.set(WORDS, ["a", "a"])
     assert cache.get(distinct) is first
@@ -40,7 +43,8 @@ def test_an_equal_result_does_not_run_later_steps() -> None:
 
 
 def test_a_failed_step_never_returns_its_previous_result() -> None:
-    cache, number = cache_with("1"), Step(lambda words: int(words[0]), WORDS)
+    cache = cache_with("1")
+    number = Step(lambda words: int(words[0]), WORDS)
     assert cache.get(number) == 1
     cache.set(WORDS, ["x"])
     for _ in range(2):
@@ -51,7 +55,8 @@ def test_a_failed_step_never_returns_its_previous_result() -> None:
 
 
 def test_a_forgotten_input_is_an_error() -> None:
-    cache, hidden = cache_with("a"), ["!"]
+    cache = cache_with("a")
+    hidden = ["!"]
     with pytest.raises(TypeError, match="suffix"):
         cache.get(Step(lambda words, suffix: [*words, suffix], WORDS))
     with pytest.raises(InternalError, match="'suffix' has no value"):
@@ -69,7 +74,8 @@ def spell(items: Items, words: list[str]) -> list[list[str]]:
 
 @pytest.mark.parametrize("function", [spell, lambda items, words: items.get_group("all", spell, words)])
 def test_an_item_is_cached_until_it_changes_or_disappears(function: Any) -> None:
-    cache, letters = cache_with("a", "b"), Step(function, ITEMS, WORDS)
+    cache = cache_with("a", "b")
+    letters = Step(function, ITEMS, WORDS)
     first = cache.get(letters)[0]
     cache.set(WORDS, ["a", "c"])
     assert cache.get(letters) == [["a"], ["c"]] and cache.get(letters)[0] is first

@@ -71,7 +71,8 @@ def test_others_are_ports_themselves(changes: dict[str, object], system: bool) -
 @pytest.mark.parametrize("mtu", [0, 9000])
 def test_it_stays_while_libvirt_is_silent_and_after_a_restart_of_the_daemon(mtu: int) -> None:
     made = wired(replace(JOINED, mtu=mtu))
-    there, ports = as_made(made), ovs(dict(made.ovs.ports))
+    there = as_made(made)
+    ports = ovs(dict(made.ovs.ports))
     silent = where(ObservedDomains(silent={URI: "libvirt does not answer"}), there, ports)
     assert (silent.device, silent.master, silent.linux_bridge) == ("vnet0", "", "vsweb-1 isolated")
     assert wired(silent).netlink == made.netlink

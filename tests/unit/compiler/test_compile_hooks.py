@@ -43,7 +43,8 @@ def site(**keys: Any) -> Stored:
 class RecordingApp:
     """Records one field of each bridge that it is asked to compile."""
 
-    name, tables = "recording", ()
+    name = "recording"
+    tables = ()
 
     def __init__(self, field: str) -> None:
         self.reads = (field,)
@@ -55,10 +56,8 @@ class RecordingApp:
 
 
 def compile_each(app: RecordingApp, *versions: Stored) -> None:
-    compiler, facts = (
-        TopologyCompiler([app]),
-        with_placeholder_ofports(compile_topology(site(), Facts(), ()), Facts()),
-    )
+    compiler = TopologyCompiler([app])
+    facts = with_placeholder_ofports(compile_topology(site(), Facts(), ()), Facts())
     for stored in versions:
         compiler.compile(stored, facts)
 

@@ -9,8 +9,10 @@ from vswitchctl.model.state.resources import parse_owner
 
 
 def test_a_compiler_empties_the_caches_now_and_then() -> None:
-    compiler, facts = Compiler(()), Facts(host="hv1")
-    owner, rule = parse_owner("gone/nodes/n1"), _rule_cache(Owner("gone", "acls/web"), 0, 1)
+    compiler = Compiler(())
+    facts = Facts(host="hv1")
+    owner = parse_owner("gone/nodes/n1")
+    rule = _rule_cache(Owner("gone", "acls/web"), 0, 1)
     compiler.compile({}, facts)
     assert parse_owner("gone/nodes/n1") is owner
 

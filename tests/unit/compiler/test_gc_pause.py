@@ -15,7 +15,8 @@ from vswitchctl.compiler.gc_pause import without_collecting
 
 def test_the_collector_is_on_again_after_the_last_of_two_threads() -> None:
     assert gc.isenabled()
-    entered, leave = threading.Event(), threading.Event()
+    entered = threading.Event()
+    leave = threading.Event()
 
     @without_collecting
     def long() -> None:

@@ -26,7 +26,7 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.flow import Flow, PartedTable, cookie
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
@@ -96,8 +96,10 @@ def alike(found: DesiredState, expected: DesiredState) -> bool:
 def test_change_by_change_gives_what_one_compile_gives(seed: int) -> None:
     random = Random(seed)
     topology = document(random)
-    facts, apps = numbered(topology), load_apps()
-    again, generation = Compiler(apps), 1
+    facts = numbered(topology)
+    apps = load_apps()
+    again = Compiler(apps)
+    generation = 1
     again.compile({topology.name: stored(topology)}, facts)
     for changed in valid_changes(random, topology, 8):
         generation += 1
@@ -111,7 +113,8 @@ def test_change_by_change_gives_what_one_compile_gives(seed: int) -> None:
 def test_so_it_does_when_ports_come_and_go(seed: int) -> None:
     random = Random(seed)
     topology = document(random)
-    facts, apps = numbered(topology), load_apps()
+    facts = numbered(topology)
+    apps = load_apps()
     again = Compiler(apps)
     for _ in range(5):
         moved = random.choice([0, 0, 1000])
@@ -123,7 +126,8 @@ def test_so_it_does_when_ports_come_and_go(seed: int) -> None:
 
 def layout_change(random: Random, topology: Topology, whole: Topology) -> Topology:
     """A node that comes, goes or moves, or another setting of a node or network. whole: all nodes."""
-    nodes, networks = dict(topology.nodes), dict(topology.networks)
+    nodes = dict(topology.nodes)
+    networks = dict(topology.networks)
     name = random.choice([name for name, node in whole.nodes.items() if isinstance(node, EndpointNode)])
     network = random.choice(list(networks))
     bridge = random.choice([name for name, node in nodes.items() if isinstance(node, Bridge)])
@@ -166,7 +170,8 @@ def layout_change(random: Random, topology: Topology, whole: Topology) -> Topolo
 def test_single_nodes_that_change_give_what_one_compile_gives(seed: int) -> None:
     random = Random(seed)
     whole = topology = document(random, random.choice([("br0",), ("br0", "br1")]))
-    facts, apps = numbered(whole), load_apps()
+    facts = numbered(whole)
+    apps = load_apps()
     again = Compiler(apps)
     for generation in range(1, 10):
         facts = some_numbered(random, topology, facts)
@@ -179,8 +184,10 @@ def test_single_nodes_that_change_give_what_one_compile_gives(seed: int) -> None
 
 def test_one_more_endpoint_leaves_what_others_are_made_of() -> None:
     """Flows and devices of all others are the same objects, which nothing compares again."""
-    topology, apps = document(Random(1)), load_apps()
-    facts, again = numbered(topology), Compiler(apps)
+    topology = document(Random(1))
+    apps = load_apps()
+    facts = numbered(topology)
+    again = Compiler(apps)
     name = next(name for name, node in topology.nodes.items() if isinstance(node, EndpointNode))
     nodes = {one: node for one, node in topology.nodes.items() if one != name}
     links = tuple(link for link in topology.links if all(split_end(end).node in nodes for end in link.ends))
@@ -193,12 +200,15 @@ def test_one_more_endpoint_leaves_what_others_are_made_of() -> None:
 
 def test_an_address_that_another_may_use_too_is_no_longer_answered_for() -> None:
     """The interface that has it is the same, and so is its port: only the other one changed."""
-    topology, apps = document(Random(1)), load_apps()
+    topology = document(Random(1))
+    apps = load_apps()
     ends = [end for end, one in topology.endpoints().items() if one.network == "red-net" and one.ip]
-    (first, second), facts, again = ends[:2], numbered(topology), Compiler(apps)
+    first, second = ends[:2]
+    facts = numbered(topology)
+    again = Compiler(apps)
     name, interface = split_end(second)
     before = again.compile({topology.name: stored(topology)}, facts).flows["br0"]
-    own = topology.endpoints()[first].ip[0].partition("/")[0]
+    own = strip_prefix_length(topology.endpoints()[first].ip[0])
     node = topology.nodes[name]
     assert isinstance(node, EndpointNode)
     allowed = node.interfaces[interface].model_copy(update={"allowed": (AllowedPair(ip=own),)})
@@ -214,7 +224,8 @@ def test_an_address_that_another_may_use_too_is_no_longer_answered_for() -> None
 
 def test_a_port_that_is_gone_is_forgotten() -> None:
     """Open vSwitch gives a port that comes another number, so those that were would add up."""
-    topology, compiler = document(Random(1)), TopologyCompiler(())
+    topology = document(Random(1))
+    compiler = TopologyCompiler(())
     facts = numbered(topology)
     port = compiler.evaluate(switch_ports, stored(topology), facts)["br0"][0]
     fewer = Facts({key: number for key, number in facts.ofports.items() if number == port.ofport})
@@ -242,7 +253,8 @@ def guests() -> dict[str, Stored]:
 
 
 def test_taps_that_come_and_go_give_what_one_compile_gives(guests: dict[str, Stored]) -> None:
-    again, random = Compiler(load_apps()), Random(3)
+    again = Compiler(load_apps())
+    random = Random(3)
     for _ in range(40):
         vms = plugged(*random.sample(("red-guest", "blue-guest"), random.randrange(3)))
         ports = Compiler(load_apps()).compile(guests, Facts(vms=vms)).ovs.ports
@@ -277,7 +289,8 @@ def test_a_tap_that_comes_changes_its_own_flows_and_its_network_s_flood(guests: 
 def test_what_differs_is_told_without_a_look_at_the_rest(seed: int) -> None:
     random = Random(seed)
     topology = document(random)
-    facts, again = numbered(topology), Compiler(load_apps())
+    facts = numbered(topology)
+    again = Compiler(load_apps())
     before = again.compile({topology.name: stored(topology)}, facts).flows["br0"]
     for changed in valid_changes(random, topology, 4):
         after = again.compile({topology.name: stored(changed)}, facts).flows["br0"]
@@ -290,7 +303,8 @@ def test_what_differs_is_told_without_a_look_at_the_rest(seed: int) -> None:
 def test_a_rule_that_changes_is_the_only_part_that_does() -> None:
     random = Random(7)
     topology = document(random)
-    facts, again = numbered(topology), Compiler(load_apps())
+    facts = numbered(topology)
+    again = Compiler(load_apps())
     name = next(interface.acls[0] for interface in topology.endpoints().values() if interface.acls)
     first = again.compile({topology.name: stored(topology)}, facts)
     rules = list(topology.acls[name])
@@ -307,7 +321,8 @@ def test_a_rule_that_changes_is_the_only_part_that_does() -> None:
 
 def test_a_rule_before_others_changes_none_of_theirs() -> None:
     topology = document(Random(7))
-    facts, again = numbered(topology), Compiler(load_apps())
+    facts = numbered(topology)
+    again = Compiler(load_apps())
     name = next(interface.acls[0] for interface in topology.endpoints().values() if interface.acls)
     known = replace(stored(topology), places=allocate_rules(topology, None))
     first = again.compile({topology.name: known}, facts)
@@ -352,7 +367,8 @@ def test_so_is_what_has_compiled_the_flows() -> None:
 
 def test_an_unchanged_intent_compiles_nothing() -> None:
     topology = document(Random(3))
-    facts, again = numbered(topology), Compiler(load_apps())
+    facts = numbered(topology)
+    again = Compiler(load_apps())
     one = stored(topology)
     first = again.compile({topology.name: one}, facts).flows["br0"]
     second = again.compile({topology.name: replace(one, generation=2)}, facts).flows["br0"]
@@ -404,7 +420,9 @@ def bridge(name: str = "br0", ports: Sequence[Any] = (), macs: Sequence[Any] = (
 
 
 def test_apps_are_asked_as_seldom_as_they_say() -> None:
-    plain, reading, parted = Plain(), Reading(), Parted()
+    plain = Plain()
+    reading = Reading()
+    parted = Parted()
     assert isinstance(parted, PartedApp) and not isinstance(reading, PartedApp)
     assert isinstance(reading, ReadingApp) and not isinstance(plain, ReadingApp)
     compiler = FlowCompiler([plain, reading, parted])
@@ -457,7 +475,8 @@ class Taking(Plain):
 
 def bridges_of(file: Path) -> list[Switch]:
     topology = load(file).require()
-    zones, meters = allocate_zones(topology, {}, ()), allocate_meters(topology, {})
+    zones = allocate_zones(topology, {}, ())
+    meters = allocate_meters(topology, {})
     whole = Stored(topology, 1, allocate_tags(topology, {}), zones=zones, meters=meters)
     taking = Taking()
     facts = with_placeholder_ofports(compile_topology(whole, Facts(), [Plain()]), Facts())
@@ -512,7 +531,8 @@ def test_two_flows_of_one_match_are_a_defect() -> None:
 def test_a_result_is_kept_while_its_arguments_are_the_same_objects() -> None:
     asked: list[Any] = []
     latest = Latest(lambda *args: asked.append(args) or len(asked))
-    one, other = [1], [1]
+    one = [1]
+    other = [1]
     assert [latest(one), latest(one), latest(other), latest(one), latest()] == [1, 1, 2, 3, 4]
 
 
@@ -524,5 +544,6 @@ def test_an_error_is_not_kept() -> None:
 
 
 def test_an_equal_object_is_the_former_one() -> None:
-    steady, one = Steady[list[int]](), [1]
+    steady = Steady[list[int]]()
+    one = [1]
     assert steady(one) is one and steady([1]) is one and steady([2]) == [2] and steady(one) is one

@@ -65,7 +65,8 @@ def test_a_switch_over_builds_the_same_few_flows_on_any_site() -> None:
     for hosts, vms in (3, 36), (9, 120):
         site = ChangingSite(hosts, vms)
         site.migrating.add(5)
-        compiler, (_, facts) = warm_compiler(site), site.inputs()
+        compiler = warm_compiler(site)
+        _, facts = site.inputs()
         site.places[5] = 0
         calls = count_calls(compiler, site.inputs()[0], facts)
         assert calls.keys().isdisjoint({*SITE_WIDE_WORK, "_named_endpoint"})
@@ -77,7 +78,8 @@ def test_a_switch_over_builds_the_same_few_flows_on_any_site() -> None:
 
 def test_an_apply_reuses_the_results_of_its_plan() -> None:
     site = ChangingSite(3, 12)
-    compiler, (stored, facts) = warm_compiler(site), site.inputs()
+    compiler = warm_compiler(site)
+    stored, facts = site.inputs()
     calls = count_calls(compiler, replace(stored, topology=site.topology()), facts)
     assert calls.keys().isdisjoint({"local_part", "_without_vms", "_build_table"})
 
@@ -87,7 +89,8 @@ def test_networks_on_one_trunk_share_their_paths() -> None:
 
 
 def test_the_order_of_floating_ips_is_part_of_the_layout() -> None:
-    topology, pairs = ChangingSite(2, 2).topology(), [("10.3.0.5", "vm0"), ("10.3.0.6", "vm1")]
+    topology = ChangingSite(2, 2).topology()
+    pairs = [("10.3.0.5", "vm0"), ("10.3.0.6", "vm1")]
     routers = (
         topology.routers["edge"].model_copy(update={"floating": dict(ips)}) for ips in (pairs, pairs[::-1])
     )
@@ -98,7 +101,8 @@ def test_the_order_of_floating_ips_is_part_of_the_layout() -> None:
 
 @pytest.mark.parametrize("kernel", [False, True])
 def test_tunnel_ends_and_uplinks_match_the_complete_wiring(kernel: bool) -> None:
-    topology, facts = ChangingSite(3, 12, overlay=True).topology(), Facts(host="hv0", system_datapath=kernel)
+    topology = ChangingSite(3, 12, overlay=True).topology()
+    facts = Facts(host="hv0", system_datapath=kernel)
     wiring = compile_wiring(topology, facts)
     assert wiring.uplinks if kernel else wiring.ends
     assert compile_tunnel_ends_and_uplinks(topology, facts, "") == (wiring.ends, wiring.uplinks)

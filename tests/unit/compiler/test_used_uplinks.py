@@ -223,7 +223,8 @@ def test_only_a_new_port_of_the_kernels_datapath_takes_anything_away() -> None:
 
 
 def test_a_pass_reads_uses_only_of_devices_that_are_about_to_become_ports() -> None:
-    there, asked = {"eth1": DeviceUse(("192.0.2.1/24",))}, list[set[str]]()
+    there = {"eth1": DeviceUse(("192.0.2.1/24",))}
+    asked = list[set[str]]()
 
     def read(names: Collection[str]) -> dict[str, DeviceUse]:
         asked.append(set(names))

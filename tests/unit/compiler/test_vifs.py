@@ -102,7 +102,8 @@ def test_why_a_nic_is_not_plugged(domains: tuple[Domain, ...], status: str, reas
 
 def test_a_silent_libvirt_takes_nothing_back() -> None:
     silent = {URI: "libvirt does not answer"}
-    plugged, unmarked = netlink({"vnet0": ""}, {"vnet0": TapSpec(LINK)}), netlink({"vnet0": ""})
+    plugged = netlink({"vnet0": ""}, {"vnet0": TapSpec(LINK)})
+    unmarked = netlink({"vnet0": ""})
     cached = ObservedDomains((domain(nic()),), silent=silent)
     assert where(cached, unmarked).device == "", "the device may belong to another VM by now"
     kept = where(cached, plugged)

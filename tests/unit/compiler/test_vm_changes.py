@@ -36,7 +36,9 @@ def test_the_random_nics_use_every_field() -> None:
 
 
 def test_a_starting_vm_is_the_only_one_that_is_examined_and_wired(monkeypatch: pytest.MonkeyPatch) -> None:
-    stored, read, compiler = many_vms.stored("overlay", 50), VmFactsReader(), TopologyCompiler(())
+    stored = many_vms.stored("overlay", 50)
+    read = VmFactsReader()
+    compiler = TopologyCompiler(())
     others = tuple(vm(number) for number in range(5, 50, many_vms.HOSTS))
     taps = {one.interfaces[0].device: "" for one in others}
 
@@ -45,7 +47,10 @@ def test_a_starting_vm_is_the_only_one_that_is_examined_and_wired(monkeypatch: p
         return compiler.evaluate(host_wiring, stored, Facts(host="hv0", vms=vms))
 
     wire(vm(0, active=False), taps)
-    examined, wired, examine, add_tap = [], [], vm_nic_facts._vif, wiring_vms._add_tap
+    examined = []
+    wired = []
+    examine = vm_nic_facts._vif
+    add_tap = wiring_vms._add_tap
     monkeypatch.setattr(vm_nic_facts, "_vif", lambda *given: examined.append(given) or examine(*given))
     monkeypatch.setattr(wiring_vms, "_add_tap", lambda *given: wired.append(given) or add_tap(*given))
     assert len(wire(vm(0), taps | {"vnet0": ""}).netlink.taps) == 10
@@ -54,13 +59,23 @@ def test_a_starting_vm_is_the_only_one_that_is_examined_and_wired(monkeypatch: p
 
 @pytest.mark.parametrize("seed", range(5))
 def test_cached_nics_equal_those_of_a_complete_compilation(seed: int) -> None:
-    random, read, compiler = Random(seed), VmFactsReader(), TopologyCompiler(())
+    random = Random(seed)
+    read = VmFactsReader()
+    compiler = TopologyCompiler(())
     versions = [many_vms.stored(shape, 11) for shape in ("overlay", "guaranteed")]
-    domains, taps, marked, ports, foreign = {}, {}, {}, {}, {}
-    stored, silent, admission, is_kernel = versions[0], {}, VmAdmission(), False
+    domains = {}
+    taps = {}
+    marked = {}
+    ports = {}
+    foreign = {}
+    stored = versions[0]
+    silent = {}
+    admission = VmAdmission()
+    is_kernel = False
     for _ in range(120):
         number = random.choice((0, 1, 5, 10))
-        device, old = f"vnet{number}", domains.get(number, vm(number))
+        device = f"vnet{number}"
+        old = domains.get(number, vm(number))
         match random.randrange(9):
             case 0 | 1:
                 name = random.choice(sorted(NIC_VALUES))
@@ -82,7 +97,8 @@ def test_cached_nics_equal_those_of_a_complete_compilation(seed: int) -> None:
             case 7:
                 admission = VmAdmission(random.choice([None, frozenset({(old.uuid, device)})]))
             case 8:
-                stored, is_kernel = random.choice(versions), random.random() < 0.5
+                stored = random.choice(versions)
+                is_kernel = random.random() < 0.5
         observed = ObservedDomains(tuple(domains.values()), (), silent)
         given = observed, netlink(dict(taps), dict(marked)), ovs(dict(ports), foreign), admission
         facts = Facts(host="hv0", system_datapath=is_kernel, vms=read(*given))

@@ -59,7 +59,8 @@ def test_only_ports_with_acls_are_flooded_to_by_way_of_them() -> None:
     policy = view.PortAcl(OWNER, zone=1, set=7, coverage=coverage)
     plain = bridge(4)
     ports = tuple(port._replace(acl=policy if port.ofport == 3 else None) for port in plain.ports)
-    before, after = dict(L2.compile(plain)), dict(L2.compile(replace(plain, ports=ports)))
+    before = dict(L2.compile(plain))
+    after = dict(L2.compile(replace(plain, ports=ports)))
     (changed,) = [key for key in before if before[key] != after[key]]
     assert before.keys() == after.keys()
     said = describe(Flow(changed, after[changed])).actions_text

@@ -40,7 +40,8 @@ OF_CONNECTION = re.compile(r"ct_(?:state|mark)=0x0*[1-9a-f]")
 
 def steps(actions: str) -> list[str]:
     """The actions of a list, each with what stands inside its brackets."""
-    found, depth = [""], 0
+    found = [""]
+    depth = 0
     for letter in actions:
         depth += {"(": 1, ")": -1}.get(letter, 0)
         if letter == "," and not depth:

@@ -22,8 +22,12 @@ def packet_in_of(tenant: bytes) -> bytes:
 
 
 def test_a_flood_on_many_bridges_neither_displaces_nor_delays_another_tenant() -> None:
-    red, blue, handled = b"red---", b"blue--", list[bytes]()
-    entered, resume, done = threading.Event(), threading.Event(), threading.Event()
+    red = b"red---"
+    blue = b"blue--"
+    handled = list[bytes]()
+    entered = threading.Event()
+    resume = threading.Event()
+    done = threading.Event()
 
     def handle(packet: PacketIn) -> list[PacketOut]:
         entered.set()
@@ -56,7 +60,8 @@ def test_the_log_lines_of_one_tenant_displace_only_its_own() -> None:
 
 
 def test_only_packet_in_meters_are_left_out_if_the_datapath_has_no_meters() -> None:
-    limit, share = meter_id(1, 0), meter_id(1, PACKET_IN_SLOT)
+    limit = meter_id(1, 0)
+    share = meter_id(1, PACKET_IN_SLOT)
     meters = {limit: b"limit", share: b"share"}
     assert supported_meters(meters, 0) == {limit: b"limit"}
     assert supported_meters(meters, share) == meters

@@ -18,7 +18,8 @@ from vswitchctl.pipeline.tables import COMMIT_FROM, COMMIT_TO
 
 MACS = ("02:00:00:00:00:01", "02:00:00:00:00:02")
 IPS = {4: ("10.0.0.1", "10.0.0.2"), 6: ("fd00::1", "fd00::2")}
-IN, OUT = 3, 4
+IN = 3
+OUT = 4
 """Ports of the sender and of the receiver."""
 
 

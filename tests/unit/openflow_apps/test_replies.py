@@ -19,13 +19,15 @@ from openflow_apps import icmp_arp_tcp_replies
 from tests.support.simulation.reference import BROADCAST, Packet
 from tests.support.traffic.packets import checksum, frame
 
-A, B = "02:00:00:00:00:0a", "02:00:00:00:00:0b"
+A = "02:00:00:00:00:0a"
+B = "02:00:00:00:00:0b"
 SYN = Packet(A, B, 6, "10.1.0.1", "10.1.0.2", 40000, 80, step="syn")
 UDP = Packet(A, B, 17, "10.1.0.1", "10.1.0.2", 40000, 53)
 ECHO = Packet(A, B, 1, "10.1.0.1", "10.1.0.2", 7, 7, icmp_type=8)
 GRE = Packet(A, B, 47, "10.1.0.1", "10.1.0.2")
 V6 = {"src": "fd00:1::1", "dst": "fd00:1::2"}
-RST, ACK = 4, 16
+RST = 4
+ACK = 16
 
 
 def both(sent: Packet) -> list[Packet]:
@@ -110,7 +112,8 @@ def test_an_error_says_that_it_is_prohibited_and_quotes_the_packet(
 ) -> None:
     told = icmp_arp_tcp_replies.reject(frame(sent))
     layers = read(told)
-    got, outer = layers["icmp"], layers["ipv4"]
+    got = layers["icmp"]
+    outer = layers["ipv4"]
     assert isinstance(got, icmp.icmp) and isinstance(outer, ipv4.ipv4)
     assert (got.type, got.code) == kind
     assert (outer.src, outer.dst, outer.ttl, outer.tos) == ("10.1.0.2", "10.1.0.1", 64, 0xC0)
@@ -123,7 +126,8 @@ def test_so_does_one_of_ipv6(sent: Packet, kind: tuple[int, int]) -> None:
     asked = frame(both(sent)[1])
     told = icmp_arp_tcp_replies.reject(asked)
     layers = read(told)
-    got, outer = layers["icmpv6"], layers["ipv6"]
+    got = layers["icmpv6"]
+    outer = layers["ipv6"]
     assert isinstance(got, icmpv6.icmpv6) and isinstance(outer, ipv6.ipv6)
     assert (got.type_, got.code) == kind
     assert (outer.src, outer.dst, outer.hop_limit) == ("fd00:1::2", "fd00:1::1", 64)
@@ -145,7 +149,8 @@ def test_what_ethernet_fills_up_is_not_quoted() -> None:
 
 
 def test_a_gateway_says_that_time_is_exceeded() -> None:
-    mac, address = bytes.fromhex("020000000001"), bytes([10, 1, 0, 254])
+    mac = bytes.fromhex("020000000001")
+    address = bytes([10, 1, 0, 254])
     told = icmp_arp_tcp_replies.icmp_error(frame(UDP), *icmp_arp_tcp_replies.TIME_EXCEEDED[4], mac, address)
     layers = read(told)
     assert (layers["icmp"].type, layers["icmp"].code, layers["ipv4"].src) == (11, 0, "10.1.0.254")
@@ -172,7 +177,8 @@ def with_bytes(data: bytes, at: int, *new: int) -> bytes:
     return data[:at] + bytes(new) + data[at + len(new) :]
 
 
-IPV4_UDP, IPV6_UDP = frame(UDP), frame(both(UDP)[1])
+IPV4_UDP = frame(UDP)
+IPV6_UDP = frame(both(UDP)[1])
 SILENT = {
     "broadcast frame": frame(replace(UDP, dst_mac=BROADCAST)),
     "multicast address": with_bytes(IPV4_UDP, 30, 224, 0, 0, 1),
@@ -250,11 +256,9 @@ def test_os_ken_agrees_about_checksums() -> None:
 
 
 def test_an_address_is_announced_to_all_as_the_standards_have_it() -> None:
-    mac, four, six = (
-        bytes.fromhex("02000000000a"),
-        bytes([10, 1, 0, 1]),
-        bytes.fromhex("fd" + "00" * 14 + "01"),
-    )
+    mac = bytes.fromhex("02000000000a")
+    four = bytes([10, 1, 0, 1])
+    six = bytes.fromhex("fd" + "00" * 14 + "01")
     found = {
         one.protocol_name: one for one in packet.Packet(icmp_arp_tcp_replies.address_announcement(mac, four))
     }

@@ -198,7 +198,8 @@ def test_a_template_and_constants_are_the_same_bytes(row: tuple[int, ...]) -> No
 
 @given(ROW)
 def test_flows_of_a_set_are_the_same_bytes_as_of_each_template(row: tuple[int, ...]) -> None:
-    cookie, values = row[0], dict(zip(IPV6.vars, row[1:], strict=True))
+    cookie = row[0]
+    values = dict(zip(IPV6.vars, row[1:], strict=True))
     values["port"] = 9
     own = {name: values[name] for name in LOOKUP.vars}
     several = TemplateSet(IPV6, LOOKUP)

@@ -11,7 +11,8 @@ from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import Table
 
 NAMES = frozenset({"in_port", "dl_src", "dl_dst", "output", "network", "meter"})
-TABLE, OTHER = Table(200, "one", NAMES, NAMES), Table(201, "other", NAMES, NAMES)
+TABLE = Table(200, "one", NAMES, NAMES)
+OTHER = Table(201, "other", NAMES, NAMES)
 TRACKED = Table(202, "tracked", frozenset({"ct_state"}))
 
 

@@ -53,7 +53,8 @@ def test_free_numbers_lie_between_a_stage_and_all_tables_that_lead_to_it(stage: 
 
 @pytest.mark.parametrize("stage", Stage)
 def test_every_jump_into_the_stage_is_redirected_and_nothing_else_changes(stage: Stage) -> None:
-    table, built_in = Table(stage.free_ids[0], "demo", stage=stage), compiled(SAMPLE).flows["br-a"]
+    table = Table(stage.free_ids[0], "demo", stage=stage)
+    built_in = compiled(SAMPLE).flows["br-a"]
     flows = PartedTable({**built_in.apps, **parted(flow(table, 1, {}, goto=NEXT)).apps})
     linked = TableLinker([app_with(table)]).link(flows, BRIDGE)
     jump = re.compile(rf"(goto_table:|resubmit\(,){stage.entry_id}\b")
@@ -79,7 +80,8 @@ def test_tables_of_one_stage_run_in_the_order_of_their_numbers() -> None:
 
 def test_linked_parts_are_reused_until_the_tables_in_use_change() -> None:
     apps = [app_with(FIRST, SECOND)]
-    linker, entering = TableLinker(apps), dict([flow(tables.QOS_TO, 0, {}, goto=NEXT)])
+    linker = TableLinker(apps)
+    entering = dict([flow(tables.QOS_TO, 0, {}, goto=NEXT)])
     parts = []
     for used in ([SECOND], [SECOND], [FIRST, SECOND], []):
         own = dict(flow(table, 1, {}, goto=NEXT) for table in used)

@@ -118,10 +118,8 @@ CONNECTION = (
 
 
 def test_a_connection_is_known_from_both_sides() -> None:
-    forth, back = (
-        ("6", "10.1.0.21", "10.1.0.11", "40000", "80"),
-        ("6", "10.1.0.11", "10.1.0.21", "80", "40000"),
-    )
+    forth = ("6", "10.1.0.21", "10.1.0.11", "40000", "80")
+    back = ("6", "10.1.0.11", "10.1.0.21", "80", "40000")
     assert match_conntrack_entry(CONNECTION, forth) == ("est|trk", 1)
     assert match_conntrack_entry(CONNECTION.replace(",mark=1", ""), back) == ("est|rpl|trk", 0)
     assert match_conntrack_entry(CONNECTION, ("17", *forth[1:])) is None

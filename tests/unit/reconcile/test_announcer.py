@@ -82,7 +82,8 @@ def test_macs_that_never_send_are_refreshed_every_two_seconds_and_addresses_ever
 
 def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_active() -> None:
     in_doubt = GATEWAY._replace(addresses=(), macs=(0x020000000002,), is_in_doubt=True)
-    staying, resigning = Host(ActiveGateways(), in_doubt), Host(ActiveGateways(), in_doubt)
+    staying = Host(ActiveGateways(), in_doubt)
+    resigning = Host(ActiveGateways(), in_doubt)
     resigning.run_until(DOUBT_DELAY / 2)
     resigning.gateways = frozenset()
     for host in (staying, resigning):

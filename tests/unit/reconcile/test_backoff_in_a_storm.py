@@ -60,11 +60,15 @@ def test_a_missing_port_has_failed_only_if_the_pass_knew_of_it(was_planned: bool
     devices = object.__new__(DevicePass)
     devices._plan = lambda: WiringPlan(ovs_up=[PORT])
     devices._initial_plan = WiringPlan(ovs_up=[PORT] * was_planned)
-    devices._tried, devices._attempted, devices._failures = {Owner("t", "links/br0--other")}, [], {}
+    devices._tried = {Owner("t", "links/br0--other")}
+    devices._attempted = []
+    devices._failures = {}
     devices._state = SimpleNamespace(protection=SimpleNamespace(repair=dict), stale_ports=lambda *_: [])
     devices._flows = SimpleNamespace(pending={}, failures={})
-    devices._intent, devices._backoff = {"t": Stored(Topology(name="t"), 1, {})}, BackOff()
-    devices.desired, devices.netlink = DesiredState(), None
+    devices._intent = {"t": Stored(Topology(name="t"), 1, {})}
+    devices._backoff = BackOff()
+    devices.desired = DesiredState()
+    devices.netlink = None
     devices.ovs = SimpleNamespace(errors={}, owned=OvsState(), bonds={})
     outcome = devices.outcomes({})["t"]
     assert (VM in outcome.failures, VM in outcome.pending) == (was_planned, not was_planned)

@@ -17,7 +17,8 @@ class BootedHost:
             self.records.shared.write({"eth0": "lan/nodes/wan 1500 02:00:00:00:00:01\n"})
         if released:
             (directory / "released-eth0").touch()
-        self.use, self.now = DeviceUse(), 0.0
+        self.use = DeviceUse()
+        self.now = 0.0
         self._guard = BootGuard(self.records, lambda _: {"eth0": self.use}, lambda: self.now)
 
     def waits(self, after: float = 0) -> bool:

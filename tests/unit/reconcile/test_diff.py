@@ -33,7 +33,8 @@ from vswitchctl.reconcile.device_diff import (
 from vswitchctl.reconcile.device_pass import overtaken
 from vswitchctl.reconcile.diff import diff
 
-OWNER, OTHER = Owner("t", "links/w:eth0--a"), Owner("t", "links/x:eth0--a")
+OWNER = Owner("t", "links/w:eth0--a")
+OTHER = Owner("t", "links/x:eth0--a")
 KEYED = st.dictionaries(st.integers(0, 8), st.integers(0, 3))
 
 
@@ -178,7 +179,8 @@ def test_a_port_that_moves_leaves_the_old_bridge_with_the_same_transaction() -> 
 
 def test_what_is_left_to_do_waits_for_a_retry_only_where_it_was_tried() -> None:
     """A TAP that goes while its port is added leaves a port to remove, and its successor's to add."""
-    spec, other = OvsPortSpec(OWNER), OvsPortSpec(OTHER)
+    spec = OvsPortSpec(OWNER)
+    other = OvsPortSpec(OTHER)
     add = Change(Kind.PORT, Action.ADD, PortKey("a", "vnet0"), OWNER, spec, None, "")
     remove = Change(Kind.PORT, Action.REMOVE, PortKey("a", "vnet0"), OWNER, None, spec, "")
     successor = Change(Kind.PORT, Action.ADD, PortKey("a", "vnet1"), OWNER, spec, None, "")

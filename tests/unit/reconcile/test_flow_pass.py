@@ -108,7 +108,9 @@ class Bridge:
     def __init__(self) -> None:
         self.switch = Switch()
         switch: Any = self.switch
-        self._replica, self.zones, self._compiler = FlowReplica(switch), Zones(), Compiler(load_apps())
+        self._replica = FlowReplica(switch)
+        self.zones = Zones()
+        self._compiler = Compiler(load_apps())
         facts = Facts(system_datapath=True)
         self._facts = with_placeholder_ofports(
             self._compiler.compile({"t": allocated(topology())}, facts), facts
@@ -129,7 +131,8 @@ class Bridge:
 
         beside: another bridge. before: called before the flows are corrected.
         """
-        desired, switch = self.compiled(wanted), self.switch
+        desired = self.compiled(wanted)
+        switch = self.switch
         step: Any = FlowPass(switch, self._replica, self.zones, lambda *_: lambda *_: None)  # type: ignore[arg-type]
         before(step, desired)
         step.correct(desired, ["br", beside])
@@ -163,7 +166,9 @@ def topology(*ports: int) -> Topology:
 
 def test_a_roll_back_removes_what_was_made_of_a_change_that_failed() -> None:
     """The former flows are the very objects that the bridge had when it was in sync."""
-    bridge, good, bad = Bridge(), topology(80), topology(80, 443, 8443)
+    bridge = Bridge()
+    good = topology(80)
+    bad = topology(80, 443, 8443)
     bridge.reconcile(good)
     bridge.switch.refuses = True
     assert not bridge.reconcile(bad)
@@ -173,7 +178,8 @@ def test_a_roll_back_removes_what_was_made_of_a_change_that_failed() -> None:
 
 def test_a_roll_back_removes_what_a_pass_made_that_was_cut_short() -> None:
     """Here it closes the zone of an interface that has its first ACL, and does not come to open it."""
-    bridge, good = Bridge(), topology()
+    bridge = Bridge()
+    good = topology()
     bridge.zones.flushed([(ZONE, 7)])  # of another interface
     assert bridge.reconcile(good)
     assert not bridge.reconcile(topology(80), cut_short=True)
@@ -197,7 +203,8 @@ def test_a_zone_stays_closed_while_a_bridge_exists_that_may_lead_into_it() -> No
 
 @pytest.mark.parametrize("ports", [(), (80,)])
 def test_flows_of_a_new_bridge_are_made_before_its_ports_and_once(ports: tuple[int, ...]) -> None:
-    bridge, wanted = Bridge(), topology(*ports)
+    bridge = Bridge()
+    wanted = topology(*ports)
 
     def fill(step: Any, desired: Any) -> None:
         step.fill(desired, {"br"}, [])
@@ -260,12 +267,15 @@ def test_a_zone_that_one_bridge_leads_into_is_not_flushed_for_another() -> None:
         wanted["nodes"][f"out{number}"] = {**outside, "interfaces": {"eth0": interface}}
         wanted["links"].append({"ends": [f"out{number}:eth0", bridge]})
     wanted["links"].append({"ends": ["br", "far"]})
-    stored, compiler = allocated(Topology.model_validate(wanted)), Compiler(load_apps())
+    stored = allocated(Topology.model_validate(wanted))
+    compiler = Compiler(load_apps())
     facts = Facts(system_datapath=True)
     facts = with_placeholder_ofports(compiler.compile({"t": stored}, facts), facts)
     desired = compiler.compile({"t": stored}, facts)
-    shared, own = stored.zones["routers/r"], stored.zones["a:eth0"]
-    switches, zones = Switches("br", "far"), Zones()
+    shared = stored.zones["routers/r"]
+    own = stored.zones["a:eth0"]
+    switches = Switches("br", "far")
+    zones = Zones()
     zones.flushed([(own, 7)])
     step: Any = FlowPass(switches, FlowReplica(switches), zones, lambda *_: lambda *_: None)  # type: ignore[arg-type]
     step.correct(desired, ["br", "far"])
@@ -301,15 +311,18 @@ def test_a_zone_of_a_bridge_that_is_new_in_this_pass_is_flushed() -> None:
 
 def test_a_zone_stays_closed_while_a_bridge_that_is_not_declared_any_more_leads_into_it() -> None:
     """Its flows are those of a former daemon, for an interface that is gone."""
-    bridge, switch = Bridge(), Bridge().switch
+    bridge = Bridge()
+    switch = Bridge().switch
     former = topology(80).model_copy(update={"name": "former"})
-    stored, facts = allocated(former), Facts(system_datapath=True)
+    stored = allocated(former)
+    facts = Facts(system_datapath=True)
     compiler = Compiler(load_apps())
     facts = with_placeholder_ofports(compiler.compile({"former": stored}, facts), facts)
     switch.left = compiler.compile({"former": stored}, facts).flows["br"].whole
     assert {zone for zone, _ in zone_uses(switch.left)} == {ZONE}
 
-    desired, replica = bridge.compiled(topology(80)), FlowReplica(switch)  # type: ignore[arg-type]
+    desired = bridge.compiled(topology(80))
+    replica = FlowReplica(switch)  # type: ignore[arg-type]
     old = OvsState({"old": desired.ovs.bridges["br"]})
     for there in (old, OvsState()):
         step: Any = FlowPass(switch, replica, bridge.zones, lambda *_: lambda *_: None)  # type: ignore[arg-type]

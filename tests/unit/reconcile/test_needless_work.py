@@ -27,13 +27,16 @@ def test_only_a_changed_device_of_a_network_makes_a_pass_check_every_dnsmasq(ent
     services = SimpleNamespace(bring=lambda _, moved: checks.append(moved) or {})
     devices = object.__new__(DevicePass)
     devices._state = SimpleNamespace(services=services, lock=SimpleNamespace(progress=lambda *_: None))
-    devices._tried, devices._failures, devices.desired = {Owner("site", entity)}, {}, DesiredState()
+    devices._tried = {Owner("site", entity)}
+    devices._failures = {}
+    devices.desired = DesiredState()
     devices.update_services()
     assert checks == [is_checked]
 
 
 def test_a_zone_that_no_flow_has_used_is_not_searched_for_revoked_connections(monkeypatch):
-    topology, searched = lan({"out": [{"direction": "out", "action": "allow"}]}), []
+    topology = lan({"out": [{"direction": "out", "action": "allow"}]})
+    searched = []
     module = "vswitchctl.features.conntrack.revoked_connections"
     monkeypatch.setattr(f"{module}.bridge_by_datapath", lambda _: {"netdev": "br"})
     monkeypatch.setattr(f"{module}.dump_connections", lambda zones, *_, **__: searched.extend(zones) or [])
@@ -46,7 +49,8 @@ def test_a_zone_that_no_flow_has_used_is_not_searched_for_revoked_connections(mo
 
 @pytest.mark.parametrize(("zones", "wakes"), [(frozenset(), 0), (frozenset({7}), 1)])
 def test_the_receiver_of_connections_sleeps_while_no_vm_arrives(zones, wakes, monkeypatch):
-    loop, calls = SimpleNamespace(snapshot=lambda: SimpleNamespace(fact=lambda _: zones)), []
+    loop = SimpleNamespace(snapshot=lambda: SimpleNamespace(fact=lambda _: zones))
+    calls = []
     receiver = ConnectionReceiver(dict, loop, None, None)
     monkeypatch.setattr(receiver._worker, "wake", lambda: calls.append(1))
     receiver.follow([])

@@ -160,7 +160,8 @@ def test_bridges_that_nobody_declared_there_are_nobodys() -> None:
 
 
 def test_what_another_vswitchctl_made_there_is_left_alone() -> None:
-    ours, theirs = Owner("rack", "nodes/tor1"), Owner("theirs", "nodes/tor2")
+    ours = Owner("rack", "nodes/tor1")
+    theirs = Owner("theirs", "nodes/tor2")
     bridges = {"tor1": OvsBridgeSpec(ours, "netdev"), "tor2": OvsBridgeSpec(theirs, "netdev")}
     names = {"tor1": ours, "tor2": theirs}
     found = restrict_to_topologies(ObservedOvs(OvsState(bridges), {}, {}, names, frozenset(), ()), {"rack"})
@@ -197,7 +198,8 @@ def test_a_damaged_file_is_no_file(content: str, tmp_path: Path) -> None:
 
 
 def test_the_daemon_watches_uplinks_of_its_switches_and_announces_their_gateways() -> None:
-    uplink, owner = PortKey("br-tor", "eth1"), Owner("site", "networks/web")
+    uplink = PortKey("br-tor", "eth1")
+    owner = Owner("site", "networks/web")
     gateway = AnsweredGateway(owner, "br-tor", 1, 20, 0x020000000001, (), frozenset())
     there = DesiredState(lan_uplinks={uplink: ("site", "br-tor", "up")}, answered=frozenset({gateway}))
     both = merge_desired(DesiredState(), [Pass(desired=there)])

@@ -50,7 +50,8 @@ def test_a_damaged_file_ends_no_connections(tmp_path: Path, content: str) -> Non
 
 
 def test_an_interface_that_gets_its_former_zone_back_waits_for_a_flush(tmp_path: Path) -> None:
-    zones, second = restarted(tmp_path, two_hosts()), (5, RED[1])
+    zones = restarted(tmp_path, two_hosts())
+    second = (5, RED[1])
     follow(zones, replace(two_hosts(), zones={"red1:eth0": 5}))
     assert zones.not_flushed([second])
     zones.flushed([second])

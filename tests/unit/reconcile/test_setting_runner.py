@@ -16,7 +16,8 @@ from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInput
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 from vswitchctl.reconcile.setting_runner import SettingRunner
 
-OWNER, TOPOLOGY = Owner("lan", "nodes/br"), lan({})
+OWNER = Owner("lan", "nodes/br")
+TOPOLOGY = lan({})
 
 
 class Table(HostSetting):
@@ -25,9 +26,13 @@ class Table(HostSetting):
     name = "the table"
 
     def __init__(self, **wanted):
-        self.wanted, self.actual, self.differences = wanted, {}, []
-        self.error, self.problems = None, {}
-        self.may_apply, self.has_left = Event(), False
+        self.wanted = wanted
+        self.actual = {}
+        self.differences = []
+        self.error = None
+        self.problems = {}
+        self.may_apply = Event()
+        self.has_left = False
         self.may_apply.set()
 
     def desired(self, inputs):
@@ -51,7 +56,8 @@ class Table(HostSetting):
 
 class Host:
     def __init__(self, *settings):
-        self.requested, self.generation = Event(), 1
+        self.requested = Event()
+        self.generation = 1
         self.runner = SettingRunner(settings, self.requested.set)
         self.runner.start()
 
@@ -87,7 +93,8 @@ def test_a_topology_is_in_sync_only_after_its_items_are_applied(host_with):
     assert table.differences == [{"a": 1, "leftover": None}]
     host.generation = 2
     assert host.reconcile().verified
-    host.generation, table.wanted = 3, {"a": 5}
+    host.generation = 3
+    table.wanted = {"a": 5}
     assert not host.reconcile().verified
     assert host.next_outcome().verified and table.actual == {"a": 5}
 
@@ -124,7 +131,8 @@ def test_an_edit_is_not_failed_by_the_failure_of_an_earlier_generation(host_with
     host.generation = 2
     assert not host.reconcile().failures
     assert host.next_outcome().failures
-    host.generation, table.wanted = 3, {}
+    host.generation = 3
+    table.wanted = {}
     assert host.reconcile().verified and host.reconcile().verified
 
 
@@ -157,7 +165,8 @@ def test_an_unreachable_system_is_tried_again_without_a_failure(host_with):
 
 
 def test_a_blocked_setting_delays_no_other(host_with):
-    blocked, other = Table(a=1), Table(b=2)
+    blocked = Table(a=1)
+    other = Table(b=2)
     blocked.may_apply.clear()
     host = host_with(blocked, other)
     host.reconcile()
@@ -192,7 +201,8 @@ def test_drift_is_repaired_at_the_interval(host_with):
 
 def test_nothing_is_removed_if_the_wanted_items_are_unknown(host_with, caplog):
     table = Table()
-    table.actual, table.desired = {"a": 1}, lambda _: {}["missing"]
+    table.actual = {"a": 1}
+    table.desired = lambda _: {}["missing"]
     host = host_with(table)
     host.reconcile()
     until(lambda: "because of an internal error" in caplog.text, "the error is logged")

@@ -42,7 +42,9 @@ def test_a_snapshot_does_not_see_later_changes() -> None:
 
 
 def test_only_a_changed_fact_requests_a_pass(monkeypatch: pytest.MonkeyPatch) -> None:
-    loop, fact, requests = idle_loop(), Fact("a number", 0), []
+    loop = idle_loop()
+    fact = Fact("a number", 0)
+    requests = []
     monkeypatch.setattr(loop, "mark", lambda: requests.append(loop.snapshot().fact(fact)))
     for value in (0, 1, 1, 0):
         loop.submit(fact, value)

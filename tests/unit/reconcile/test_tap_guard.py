@@ -19,7 +19,8 @@ class Table:
     def guard(self) -> bool:
         if self.broken:
             raise OSError("refused")
-        missing, self.there = not self.there, True
+        missing = not self.there
+        self.there = True
         return missing
 
 

@@ -19,7 +19,8 @@ class Clock:
 
 
 def test_only_a_holder_without_progress_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock, lock = Clock(), WatchedLock()
+    clock = Clock()
+    lock = WatchedLock()
     monkeypatch.setattr(watchdog, "time", clock)
     with lock, ThreadPoolExecutor(1) as other_thread:
         for _ in range(10):

@@ -41,12 +41,14 @@ class Workers:
     """Asks for the derived data of the workers and health checks of one host."""
 
     def __init__(self, host: str) -> None:
-        self.host, self.items = host, Items()
+        self.host = host
+        self.items = Items()
         self.gateways = GatewayObserver(None)  # type: ignore[arg-type]
         self.vms = VmStateReader(host)
 
     def follow(self, stored: Stored) -> tuple[object, ...]:
-        topology, snapshot = stored.topology, HealthSnapshot(self.host, {"site": stored}, LAST_PASS)
+        topology = stored.topology
+        snapshot = HealthSnapshot(self.host, {"site": stored}, LAST_PASS)
         self.items = Items(self.items.entries)
         ((_, layout),) = list_layouts(snapshot)
         local_nodes = {("site", node) for node in nodes_at(stored, self.host)}
@@ -72,8 +74,10 @@ def with_cache(stored: Stored, cache: DerivedCache) -> Stored:
 @pytest.mark.parametrize("seed", range(3))
 def test_results_of_the_infrastructure_equal_those_of_the_whole_topology(seed: int) -> None:
     for stored, _ in random_versions(seed, 10):
-        whole, reduced = stored.topology, infrastructure(stored.topology)
-        layout, router_bridges = layout_of(whole, ""), wires(whole).entries
+        whole = stored.topology
+        reduced = infrastructure(stored.topology)
+        layout = layout_of(whole, "")
+        router_bridges = wires(whole).entries
         assert layout_of(reduced, "") == layout
         assert find_failover_orders(reduced) == find_failover_orders(whole)
         assert LanEntries(stored).found == _find_entries(whole, stored.failed)
@@ -85,7 +89,8 @@ def test_results_of_the_infrastructure_equal_those_of_the_whole_topology(seed: i
 
 @pytest.mark.parametrize("host", ["hv0", "hv2"])
 def test_cached_results_equal_new_results(host: str) -> None:
-    workers, cache = Workers(host), DerivedCache()
+    workers = Workers(host)
+    cache = DerivedCache()
     # The seeds alternate between a LAN and an overlay, so the infrastructure changes too.
     for stored, _ in (version for seed in range(3) for version in random_versions(seed, 15)):
         assert workers.follow(with_cache(stored, cache)) == Workers(host).follow(
@@ -105,12 +110,14 @@ def test_cached_results_equal_new_results(host: str) -> None:
 
 def test_one_more_vm_costs_the_same_with_more_hosts() -> None:
     def work(hosts: int) -> int:
-        site, workers = ChangingSite(hosts, 200), Workers("hv0")
+        site = ChangingSite(hosts, 200)
+        workers = Workers("hv0")
         cache = DerivedCache()
         workers.follow(with_cache(site.inputs()[0], cache))
         site.places[200] = 1
         stored, _ = site.inputs()
-        edited, unknown = with_cache(stored, cache), with_cache(stored, DerivedCache())
+        edited = with_cache(stored, cache)
+        unknown = with_cache(stored, DerivedCache())
         count = calls(lambda: workers.follow(edited))
         assert count < calls(lambda: Workers("hv0").follow(unknown)) / 4
         return count

@@ -68,12 +68,14 @@ class SwitchConnections:
         create_driver = partial(openflow, self._transports, self._mark, limits=LIMITS)
         if switch.ovsdb:
             self._openflow = create_driver()
-            ovs = self._ovsdb = OvsdbDriver(
+            self._ovsdb = OvsdbDriver(
                 switch.ovsdb, on_change=self._mark, topologies=of.keys(), pki_dir=directory
             )
+            ovs = self._ovsdb
         else:
             self._openflow = create_driver(on_ports=self._mark)
-            ovs = self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridge_specs(switch, of))
+            self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridge_specs(switch, of))
+            ovs = self._ports
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
         state = HostState(
@@ -115,7 +117,10 @@ class SwitchConnections:
 
 def _bridge_specs(switch: RemoteSwitch, of: BridgesByTopology) -> dict[str, OvsBridgeSpec]:
     """Return the desired configuration of each bridge that a topology declares on a remote switch."""
-    owners = {Section.NODES.name_of(owner.entity): owner for owners in of.values() for owner in owners}
+    owners = {}
+    for bridges in of.values():
+        for owner in bridges:
+            owners[Section.NODES.name_of(owner.entity)] = owner
     return {
         bridge: OvsBridgeSpec(owners[bridge], "netdev", listens=parse_server_address(session).passive)
         for bridge, session in switch.sessions.items()

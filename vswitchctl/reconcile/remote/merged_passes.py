@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridgeSpec, OvsState
 from vswitchctl.reconcile.passes import Outcome, Pass
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+def _union(mappings: Iterable[Mapping[K, V]]) -> dict[K, V]:
+    merged: dict[K, V] = {}
+    for mapping in mappings:
+        merged.update(mapping)
+    return merged
 
 
 def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
@@ -53,17 +64,17 @@ def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
     return replace(
         here,
         ovs=OvsState(
-            {name: spec for state in states for name, spec in state.ovs.bridges.items()},
-            {key: spec for state in states for key, spec in state.ovs.ports.items()},
+            _union(state.ovs.bridges for state in states),
+            _union(state.ovs.ports for state in states),
         ),
-        flows={bridge: flows for state in states for bridge, flows in state.flows.items()},
+        flows=_union(state.flows for state in states),
         cookies=ChainMap(*(state.cookies for state in states)),  # type: ignore[arg-type]  # read-only
-        pending={owner: reason for state in states for owner, reason in state.pending.items()},
-        meters={bridge: meters for state in states for bridge, meters in state.meters.items()},
-        meter_owners={key: owner for state in states for key, owner in state.meter_owners.items()},
-        remarks={owner: remark for state in states for owner, remark in state.remarks.items()},
-        tunnels={key: ends for state in states for key, ends in state.tunnels.items()},
-        lan_uplinks={key: ends for state in states for key, ends in state.lan_uplinks.items()},
+        pending=_union(state.pending for state in states),
+        meters=_union(state.meters for state in states),
+        meter_owners=_union(state.meter_owners for state in states),
+        remarks=_union(state.remarks for state in states),
+        tunnels=_union(state.tunnels for state in states),
+        lan_uplinks=_union(state.lan_uplinks for state in states),
         next_hop_probes=tuple(probe for state in states for probe in state.next_hop_probes),
         answered=here.answered.union(*(state.answered for state in states)),
     )
@@ -78,9 +89,9 @@ def merge_observed_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs
     return replace(
         here,
         owned=OvsState(
-            {name: spec for state in states for name, spec in state.owned.bridges.items()},
-            {key: spec for state in states for key, spec in state.owned.ports.items()},
+            _union(state.owned.bridges for state in states),
+            _union(state.owned.ports for state in states),
         ),
-        ofports={key: number for state in states for key, number in state.ofports.items()},
-        down={key: worked for state in states for key, worked in state.down.items()},
+        ofports=_union(state.ofports for state in states),
+        down=_union(state.down for state in states),
     )

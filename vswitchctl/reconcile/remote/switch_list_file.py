@@ -73,7 +73,8 @@ class KnownSwitches:
 
 
 def _parse_bridge_owners(of: Mapping[str, list[str]]) -> BridgesByTopology:
-    return {
-        name: frozenset(owner for text in texts if (owner := parse_owner(text)) is not None)
-        for name, texts in of.items()
-    }
+    bridges = {}
+    for name, texts in of.items():
+        owners = [parse_owner(text) for text in texts]
+        bridges[name] = frozenset(owner for owner in owners if owner is not None)
+    return bridges

@@ -153,14 +153,13 @@ class _Remote:
     @property
     def declared(self) -> dict[str, OvsBridgeSpec]:
         """Return the bridges that the topologies declare on this switch."""
-        return {
-            name: OvsBridgeSpec(
-                Owner(topology, Section.NODES.id(name)), node.datapath, listens=self.switch.sessions[name]
-            )
-            for topology, stored in self.parts.items()
-            for name, node in stored.topology.nodes.items()
-            if isinstance(node, Bridge) and name in self.switch.sessions
-        }
+        bridges = {}
+        for topology, stored in self.parts.items():
+            for name, node in stored.topology.nodes.items():
+                if isinstance(node, Bridge) and name in self.switch.sessions:
+                    owner = Owner(topology, Section.NODES.id(name))
+                    bridges[name] = OvsBridgeSpec(owner, node.datapath, listens=self.switch.sessions[name])
+        return bridges
 
     def end(self) -> None:
         """Stop reconciling the switch, close its connections, and wait briefly for its thread to exit."""
@@ -265,7 +264,10 @@ class RemoteSwitches(Watcher):
 
     def at(self, bridge: str) -> Loop | None:
         """Return the reconcile loop that manages a remote bridge, or None if the bridge is not remote."""
-        return next((remote.loop for remote in self._each() if bridge in remote.switch.sessions), None)
+        for remote in self._each():
+            if bridge in remote.switch.sessions:
+                return remote.loop
+        return None
 
     def loops(self) -> list[Loop]:
         """Return the reconcile loops of all remote switches."""
@@ -295,7 +297,7 @@ class RemoteSwitches(Watcher):
 
         If several topologies use one switch, their lists of bridges are merged.
         """
-        self._known = {name: self._look(name, stored) for name, stored in intent.items()}
+        self._known = {name: (stored, self._switches_of(name, stored)) for name, stored in intent.items()}
         managed: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
         for name, (stored, switches) in self._known.items():
             for place, switch in switches.items():
@@ -305,11 +307,13 @@ class RemoteSwitches(Watcher):
                     managed[place] = switch._replace(sessions=sessions), {**parts, name: stored}
         return managed
 
-    def _look(self, name: str, stored: Stored) -> tuple[Stored, Mapping[str, RemoteSwitch]]:
-        cached = self._known.get(name)
-        if cached is not None and same(_switch_inputs(cached[0].topology), _switch_inputs(stored.topology)):
-            return stored, cached[1]
-        return stored, remote_switches(stored.topology)
+    def _switches_of(self, name: str, stored: Stored) -> Mapping[str, RemoteSwitch]:
+        """Return the remote switches of a topology, from the cache if its nodes and hosts are unchanged."""
+        if name in self._known:
+            previous, switches = self._known[name]
+            if same(_switch_inputs(previous.topology), _switch_inputs(stored.topology)):
+                return switches
+        return remote_switches(stored.topology)
 
     def _add_switch(self, place: str, switch: RemoteSwitch, of: BridgesByTopology) -> _Remote:
         """Connect to a remote switch, and create its reconcile thread without starting the thread.
@@ -321,7 +325,8 @@ class RemoteSwitches(Watcher):
         run = partial(self._run, place, connections.loop)
         name = f"reconcile-{place}"
         thread = threading.Thread(target=run, name=name, daemon=True)
-        remote = self._remotes[place] = _Remote(connections, switch, thread, of, since=dict.fromkeys(of, 0))
+        remote = _Remote(connections, switch, thread, of, since=dict.fromkeys(of, 0))
+        self._remotes[place] = remote
         return remote
 
     def _update_topologies(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
