@@ -27,10 +27,12 @@ from vswitchctl.intent.scope import Scope
 from vswitchctl.intent.tables import (
     APPLIED,
     ARRIVAL,
+    CLUSTER_RECORD,
     GENERATION,
     HOST,
     HOST_ADDRESS,
     HOST_REPORT_TABLES,
+    MAINTENANCE,
     MEMBER,
     NON_INTENT_TABLES,
     STATUS_COLUMNS,
@@ -130,6 +132,9 @@ class IntentIdl(ReplicaIdl):
             self.report_lost |= getattr(row, HOST_REPORT_TABLES[table]) == self.reporting_host
         if table in (HOST, HOST_ADDRESS) and (updates is None or "address" in updates._data):
             self.announced = False  # Exit hosts and DNS rules have flows for the addresses of all hosts.
+        if table == CLUSTER_RECORD and row.kind == MAINTENANCE:
+            self.announced = False
+            self.unread = True
         if table in NON_INTENT_TABLES or (updates is not None and set(updates._data) <= STATUS_COLUMNS):
             return
         columns = None if updates is None else set(updates._data)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from vswitchctl.intent.host_addresses import HostAddressStore
+from vswitchctl.intent.maintenance import MaintenanceStore
 from vswitchctl.intent.migration_grants import MigrationGrantStore
 from vswitchctl.intent.report_store import ReportStore
 from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
@@ -14,7 +15,9 @@ from vswitchctl.intent.write_log import write_once
 from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
-class IntentDatabase(TopologyStore, TunnelKeyStore, HostAddressStore, MigrationGrantStore, ReportStore):
+class IntentDatabase(
+    TopologyStore, TunnelKeyStore, HostAddressStore, MigrationGrantStore, MaintenanceStore, ReportStore
+):
     """A thread-safe OVSDB client for the topologies, host reports and API tokens.
 
     The client reconnects automatically. During an outage, reads use an in-memory replica, and writes raise

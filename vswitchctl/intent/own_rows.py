@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.ovsidl import read_decoded
-from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
+from vswitchctl.intent.tables import ARRIVAL, CLUSTER_RECORD, FAILED_TUNNEL, MAINTENANCE, MEMBER, MOVE
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.state.hosts import TunnelReport
 from vswitchctl.model.state.joined_nics import JoinedNic
@@ -47,6 +47,11 @@ def read_arrivals(tables: Any) -> tuple[Arrival, ...]:
     """Return the migrating VMs that have a port on the destination host but do not run there yet."""
     rows = tables[ARRIVAL].rows.values()
     return tuple(sorted(Arrival(*(getattr(row, column) for column in Arrival._fields)) for row in rows))
+
+
+def read_maintenance(tables: Any) -> frozenset[str]:
+    """Return the hosts that are in maintenance."""
+    return frozenset(row.name for row in tables[CLUSTER_RECORD].rows.values() if row.kind == MAINTENANCE)
 
 
 def read_joined_nics(tables: Any) -> Mapping[str, tuple[JoinedNic, ...]]:

@@ -22,7 +22,13 @@ from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.history_rows import StoredHistory, read_history
 from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock, nic_identities
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, read_notes
-from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_joined_nics
+from vswitchctl.intent.own_rows import (
+    LocalHandovers,
+    moves,
+    read_failed_tunnels,
+    read_joined_nics,
+    read_maintenance,
+)
 from vswitchctl.intent.prepared import Basis
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
@@ -78,6 +84,7 @@ class Replica:
         self._same_failed = Steady[Mapping[str, FailedLinks]]()
         self._members: Mapping[str, tuple[JoinedNic, ...]] = {}
         self.handed: LocalHandovers | None = None
+        self._shutting_down: frozenset[str] = frozenset()
         self._expected: Part | None = None
         self._complete = dict[UUID, int]()
         self._read_basis = BasisReader(idl, host)
@@ -118,8 +125,11 @@ class Replica:
             versions = tuple(self._with_joined_nics(entries.values()))
             topologies = {name: joined.topology for name, _, joined in versions}
             failed_tunnels = self._same_failed(read_failed_tunnels(self._idl.tables, topologies))
+            maintenance = read_maintenance(self._idl.tables) | self._shutting_down
             decoded = {
-                name: entry.current(joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED))
+                name: entry.current(
+                    joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED), maintenance
+                )
                 for name, entry, joined in versions
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
@@ -205,6 +215,11 @@ class Replica:
         self.handed = handed
         self._idl.unread = True
         return True
+
+    def begin_shutdown(self) -> None:
+        """Mark this host as in maintenance in its own topologies, without writing to the database."""
+        self._shutting_down = frozenset([self._host])
+        self._idl.unread = True
 
     def expect(self, part: Part) -> None:
         """Cache the rows of a new topology before they are written, to avoid reading them back later."""

@@ -1,4 +1,4 @@
-"""Add the hosts' reports of migrations and failed tunnels to a stored topology."""
+"""Add the hosts' migrations, failed tunnels and maintenance to a stored topology."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ class _Version(NamedTuple):
     declared: Stored
     moves: tuple[Move, ...]
     failed: FailedLinks
+    maintenance: frozenset[str]
     result: Stored
 
 
@@ -31,25 +32,38 @@ class RuntimeState:
         self._current: _Version | None = None
         self._predicted: list[_Version] = []
 
-    def __call__(self, stored: Stored, moves: tuple[Move, ...], failed: FailedLinks) -> Stored:
+    def __call__(
+        self,
+        stored: Stored,
+        moves: tuple[Move, ...],
+        failed: FailedLinks,
+        maintenance: frozenset[str] = frozenset(),
+    ) -> Stored:
         """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
-        self._current = self._version(stored, moves, failed)
+        self._current = self._version(stored, moves, failed, maintenance & stored.hosts)
         return self._current.result
 
     def predict(self, expected: Iterable[Move]) -> list[Stored]:
         """For each expected migration, return the topology as it would be after only that migration."""
         if self._current is None:
             return []
-        stored, moves, failed, _ = self._current
-        self._predicted = [self._version(stored, _with_move(moves, move), failed) for move in expected]
+        stored, moves, failed, maintenance, _ = self._current
+        self._predicted = [
+            self._version(stored, _with_move(moves, move), failed, maintenance) for move in expected
+        ]
         return [version.result for version in self._predicted]
 
-    def _version(self, stored: Stored, moves: tuple[Move, ...], failed: FailedLinks) -> _Version:
+    def _version(
+        self, stored: Stored, moves: tuple[Move, ...], failed: FailedLinks, maintenance: frozenset[str]
+    ) -> _Version:
+        state = (moves, failed, maintenance)
         for known in (self._current, *self._predicted):
-            if known and known.declared is stored and (known.moves, known.failed) == (moves, failed):
+            if known and known.declared is stored and (known.moves, known.failed, known.maintenance) == state:
                 return known
-        moved = self._relocate(stored, moves)
-        return _Version(stored, moves, failed, replace(moved, failed=failed) if failed else moved)
+        result = self._relocate(stored, moves)
+        if failed or maintenance:
+            result = replace(result, failed=failed, maintenance=maintenance)
+        return _Version(stored, moves, failed, maintenance, result)
 
 
 def _with_move(moves: Iterable[Move], new: Move) -> tuple[Move, ...]:

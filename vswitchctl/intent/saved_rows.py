@@ -23,16 +23,20 @@ from vswitchctl.drivers.ovsidl.rows import snapshot_row, snapshot_to_json
 from vswitchctl.errors import ApplyError
 from vswitchctl.intent.tables import (
     CLAIM,
+    CLUSTER_RECORD,
     CONFIRMATION,
     FAILED_TUNNEL,
     HOST,
     HOST_ADDRESS,
+    MAINTENANCE,
     NON_INTENT_TABLES,
     TOPOLOGY,
     Table,
 )
 
-OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST, HOST_ADDRESS, CONFIRMATION}
+_NEEDED_AT_BOOT: Final = frozenset((HOST, HOST_ADDRESS, CONFIRMATION, CLUSTER_RECORD))
+
+OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - _NEEDED_AT_BOOT
 """The tables that are not saved.
 
 A saved API token could have been revoked, and a failure from before the boot says nothing about a tunnel.
@@ -88,13 +92,19 @@ class UnsavedRows:
         if changed is None:
             for table in tables.keys() - OMITTED_TABLES:
                 for uuid, row in tables[table].rows.items():
-                    rows.append(ChangedRow(table, uuid, snapshot_row(row)))
+                    if _is_saved(table, row):
+                        rows.append(ChangedRow(table, uuid, snapshot_row(row)))
         else:
             for (table, uuid), columns in changed.items():
                 row = tables[table].rows.get(uuid)
-                snapshot = None if row is None else snapshot_row(row)
+                snapshot = snapshot_row(row) if row is not None and _is_saved(table, row) else None
                 rows.append(ChangedRow(table, uuid, snapshot, columns))
         return RowChanges(rows, replaces_all=changed is None, held=held)
+
+
+def _is_saved(table: str, row: Any) -> bool:
+    """Leave out the cluster's members and CAs, because an outdated record could trust a removed host."""
+    return table != CLUSTER_RECORD or row.kind == MAINTENANCE
 
 
 def _held_topologies(tables: Any) -> set[str]:

@@ -24,6 +24,7 @@ from vswitchctl.intent.tables import (
     FREED_NUMBERS,
     GENERATION,
     HISTORY,
+    MAINTENANCE,
     MEMBER,
     MIGRATION,
     MOVE,
@@ -84,7 +85,7 @@ def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, C
     relevant_reports: Condition = [*own_reports, *(["topology", "==", name] for name in names)]
     return {
         TOPOLOGY.name: [["on", "includes", host], ["on", "==", ["set", []]]],
-        CLUSTER_RECORD: [["kind", "==", "cluster"], ["name", "==", host]],
+        CLUSTER_RECORD: [["kind", "==", "cluster"], ["kind", "==", MAINTENANCE], ["name", "==", host]],
         APPLIED: own_reports,
         MIGRATION: own_reports,
         DEPARTURE: own_reports,

@@ -11,10 +11,11 @@ from typing import Any
 
 import vswitchctl
 from vswitchctl.errors import Conflict, NotFound
+from vswitchctl.intent.assignments import delete_rows
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_diff import Operation, set_columns
-from vswitchctl.intent.tables import APPLIED, HOST, HOST_REPORT_TABLES, Value
+from vswitchctl.intent.tables import APPLIED, CLUSTER_RECORD, HOST, HOST_REPORT_TABLES, MAINTENANCE, Value
 from vswitchctl.intent.write_log import Outcome, UserWrite
 from vswitchctl.model.views.common import Status
 from vswitchctl.topology.similar_names import suggest_name
@@ -107,7 +108,7 @@ class RegisterCommand(IntentCommand):
 
 
 class ForgetHostCommand(UserWrite):
-    """Deletes the registration and all reports of a host.
+    """Deletes the registration, all reports and the maintenance mode of a host.
 
     Raises NotFound if the host is unknown, and Conflict if a topology still uses the host.
     """
@@ -128,12 +129,8 @@ class ForgetHostCommand(UserWrite):
                 f"host '{self._host}' is still used by these topologies: {', '.join(topologies)}",
                 "remove the host from each topology and apply the change, or destroy the topologies",
             )
-        return Outcome(
-            [
-                {"op": "delete", "table": table, "where": [[column, "==", self._host]]}
-                for table, column in HOST_REPORT_TABLES.items()
-            ]
-        )
+        reports = [delete_rows(table, **{column: self._host}) for table, column in HOST_REPORT_TABLES.items()]
+        return Outcome([*reports, delete_rows(CLUSTER_RECORD, kind=MAINTENANCE, name=self._host)])
 
 
 class OwnRowsCommand(IntentCommand):

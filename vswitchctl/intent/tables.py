@@ -508,6 +508,8 @@ MIGRATION_GRANT = "Migration_Grant"
 """Only members can write this table, so a row proves that a member has requested a migration."""
 CLUSTER_RECORD = "Cluster_Record"
 """The table of the hosts, invitations and CA certificates that the `cluster` commands manage."""
+MAINTENANCE = "maintenance"
+"""The kind of the rows in table Cluster_Record that name a host in maintenance."""
 HOST_REPORT_TABLES: Final = {
     HOST: "name",
     TUNNEL_KEY: "host",

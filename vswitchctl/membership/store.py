@@ -11,7 +11,7 @@ from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import ApplyError, NotFound, Unreachable
-from vswitchctl.intent.tables import CLUSTER_RECORD, HOST, TUNNEL_KEY
+from vswitchctl.intent.tables import CLUSTER_RECORD, HOST, MAINTENANCE, TUNNEL_KEY
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 
@@ -143,6 +143,8 @@ def _operations(rows: Mapping[RowKey, str], before: Roster, after: Roster) -> It
         yield _on_row("delete", key)
         if key in new:
             yield _insert(key, new[key])
+    for name in before.contacts.keys() - after.contacts.keys():
+        yield _on_row("delete", (MAINTENANCE, name))  # The next host of this name must not inherit the mode.
     if after.cluster.rotation != before.cluster.rotation:
         # A removed host can publish its WireGuard key again until the last step of the rotation.
         for name in after.hosts.keys() - after.contacts.keys():

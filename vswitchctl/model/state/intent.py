@@ -76,6 +76,8 @@ class Stored:
     """The reason for each node that refers to a missing object, and so has no interfaces."""
     tenant_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
     """The UUID of each tenant's row, which tells the tenant from an earlier one of the same name."""
+    maintenance: frozenset[str] = frozenset()
+    """The topology's hosts that are in maintenance. A host that is shutting down also lists itself."""
 
     @property
     def declared(self) -> Topology:
