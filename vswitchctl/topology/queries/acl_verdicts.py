@@ -10,18 +10,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 from functools import cached_property, reduce
 from operator import or_
-from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
 from vswitchctl.model.document.acl import Peer, Rule
+from vswitchctl.model.ip_numbers import ADDRESS_BITS, is_link_local, parse_ip_address
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS, TCP
 from vswitchctl.model.state.dns_rules import name_number
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, SOURCE_PORT, Span, Traffic, spans
 from vswitchctl.topology.queries.vm_references import peer_ends
 
-ADDRESS_BITS = {4: 32, 6: 128}
-"""The length of an address in bits, for each IP version."""
+__all__ = ["ADDRESS_BITS", "Acls", "Prefixes", "Ruling", "Rulings", "is_link_local", "parse_ip_address"]
 
 PROTOCOLS_WITH_DISTINCT_REPLIES = (ICMP, ICMPV6, TCP)
 """The protocols in which conntrack can tell a reply from the first packet of a connection."""
@@ -71,20 +70,6 @@ class Prefixes:
             shift = ADDRESS_BITS[version] - length
             if prefix_version == version:
                 yield from ((prefix << shift, prefix + 1 << shift) for prefix in prefixes)
-
-
-def parse_ip_address(address: str) -> tuple[int, int]:
-    """Parse an IP address into (IP version, integer value).
-
-    The function avoids the `ipaddress` module, which would dominate the run time for a thousand addresses.
-    """
-    version, family = (6, AF_INET6) if ":" in address else (4, AF_INET)
-    return version, int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
-
-
-def is_link_local(version: int, address: int) -> bool:
-    """Check whether an address lies in fe80::/10 (RFC 4291 section 2.4)."""
-    return version == 6 and address >> 118 == 0xFE80 >> 6
 
 
 class _Rule(NamedTuple):

@@ -1,0 +1,22 @@
+"""Treat IP addresses as integers."""
+
+from __future__ import annotations
+
+from socket import AF_INET, AF_INET6, inet_pton
+
+ADDRESS_BITS = {4: 32, 6: 128}
+"""The length of an address in bits, for each IP version."""
+
+
+def parse_ip_address(address: str) -> tuple[int, int]:
+    """Parse an IP address into (IP version, integer value).
+
+    The function avoids the `ipaddress` module, which would dominate the run time for a thousand addresses.
+    """
+    version, family = (6, AF_INET6) if ":" in address else (4, AF_INET)
+    return version, int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
+
+
+def is_link_local(version: int, address: int) -> bool:
+    """Check whether an address lies in fe80::/10 (RFC 4291 section 2.4)."""
+    return version == 6 and address >> 118 == 0xFE80 >> 6
