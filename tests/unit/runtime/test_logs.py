@@ -106,6 +106,7 @@ OF_NOTHING = {
 def test_lines_say_which_entity_or_bridge_they_are_about() -> None:
     packages = (
         "vswitchctl",
+        "vswitchctl/runtime",
         "vswitchctl/features/**",
         "vswitchctl/observation/*",
         "vswitchctl/recovery",
