@@ -73,7 +73,8 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
             for interface, spec in node.interfaces.items():
                 ends[f"{name}:{interface}"] = spec
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
-    links = tuple(link for link in topology.links if not (ends.keys() | linux_bridges).isdisjoint(link.ends))
+    own_ends = ends.keys() | linux_bridges
+    links = tuple(link for link in topology.links if not own_ends.isdisjoint(link.ends))
     acls = _acls(topology, ends)
     groups = _groups(topology, acls, tenant)
     document = topology.model_copy(
