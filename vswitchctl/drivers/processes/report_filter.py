@@ -158,7 +158,7 @@ class _Session:
             self._to_relay.write(_encode({"id": request_id, "method": "echo", "params": results}))
         # The host must not take a write with an unknown outcome for a failed one, so it is disconnected.
         except (OSError, ValueError) as error:
-            LOG.warning("a write of host %s got no result: %s", self._host, error or "it timed out")
+            LOG.warning("a write of host %s got no result: %s", self._host, str(error) or "it timed out")
             self._to_relay.close()
 
     async def _write(self, operations: list[Any]) -> list[Any]:
