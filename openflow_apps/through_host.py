@@ -27,7 +27,7 @@ REPLY = (0x28, 0x28)
 TO_GUARD = 1000
 """The lowest priority of this app in tables ct_from and ct_to. It is above all exemptions from ACLs."""
 
-# The priorities of the flows that let packets pass. `GuardRule` has those of the flows that drop.
+# The priorities of the flows that let packets pass. `GuardRule` has the priorities of the flows that drop.
 REPLIES = 300
 FORWARDED = 200
 OUTSIDE = 50

@@ -1,6 +1,6 @@
 """Measure the processor time in which a plan compares two versions of a large topology.
 
-The topology is that of assertions.py. One change opens SSH at a floating IP to every address, and the other
+The topology comes from assertions.py. One change opens SSH at a floating IP to every address, and the other
 adds an endpoint. Each is measured with `--vms` VMs, and with ten times as many. The results are medians. The
 last line is one JSON object.
 """

@@ -25,7 +25,7 @@ def working_tree(root: Path) -> Tree:
 
 
 def published_tree(root: Path) -> Tree:
-    """Return the files of the last commit that the upstream branch has too, or else those of HEAD."""
+    """Return the files of the last commit that the upstream branch has too, or else the files of HEAD."""
     commits = _git(root, "merge-base", "HEAD", "@{upstream}") or ["HEAD"]
     tree = {}
     for entry in _git(root, "ls-tree", "-z", "-r", commits[0].strip()):

@@ -83,7 +83,7 @@ def _entry_issues(path: Path, entry: Entry) -> Iterator[Issue]:
         yield Issue(
             (*path, "trunk"),
             "the value is empty, so the uplink carries all networks of its LAN",
-            "list the networks with their VLAN IDs, or omit the key if you mean those of the LAN",
+            "list the networks with their VLAN IDs, or omit the key if you mean the LAN's networks",
         )
 
 
