@@ -89,7 +89,6 @@ Keep the offset below 2^30, so that it can be subtracted twice without wraparoun
 """
 
 # The flag bits of the TCP header (RFC 9293 section 3.1).
-_FIN_SYN_RST_ACK = 0x17
 _SYN = 2
 _RST = 4
 _ACK = 16
