@@ -85,12 +85,13 @@ def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
         pool.say("resumed", f"{len(pool.outcomes)} of {len(required)} units have a result for these files.")
     waiting = [unit for unit in required if unit not in pool.outcomes]
     slow = [unit for unit in waiting if unit.tier == "full"]
-    if has_budget and options.tier == "default" and not options.only:
+    fills_budget = has_budget and options.tier == "default" and not options.only
+    if fills_budget:
         slow = [unit for unit in units if unit.tier == "full"]
         required += earlier_failures(slow, pool.record)
     try:
         pool.run(unit for unit in waiting if unit.tier != "full")
-        if has_budget and options.tier == "default":
+        if fills_budget:
             run_within_budget(pool, slow, identifier)
         else:
             pool.run(slow)

@@ -228,7 +228,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     audit.AuditRecordView(topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,)),
     audit.AclAuditView(
         topology="web", interface="web1:eth0", entries=(AUDIT_ENTRY,), acls=("web",), limit=1024,
-        missing_hosts={}, suggestions=(), warnings=(), text="",
+        missing_hosts={}, suggestions=(), text="",
     ),
     audit.ClearedAuditView(topology="web", interface="web1:eth0", entries=1),
     objects.NodeView(

@@ -25,7 +25,6 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.proposal import FIRST_RELEASE, Proposal, ProposedChange, encode_proposal
-from vswitchctl.planning.refuse import validation_warnings
 
 JSON_HEADERS: Final = {"content-type": "application/json"}
 
@@ -102,8 +101,7 @@ class PeerPlans:
         if not capable_hosts:
             return {}
         proposal = change.propose()
-        warnings = validation_warnings(proposal.candidate.topology)
-        body = encode_proposal(proposal, warnings, with_sources=change.flows)
+        body = encode_proposal(proposal, with_sources=change.flows)
         if body is None:
             return {}
         self._sources = {} if change.flows else proposal.candidate.sources

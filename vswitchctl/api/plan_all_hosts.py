@@ -14,6 +14,7 @@ from vswitchctl.api.peer_plans import PeerPlans, PlanRequest
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
 from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.warnings import WarningView
 
 
 def planned(
@@ -50,9 +51,8 @@ def planned(
     }
     split = describe_split_brain(databases)
     if split:
-        local_plan = local_plan.model_copy(
-            update={"warnings": (f"{split}; {SPLIT_REMEDY}", *local_plan.warnings)}
-        )
+        warning = WarningView(code="split-brain", message=split, remedy=SPLIT_REMEDY)
+        local_plan = local_plan.model_copy(update={"warning_details": (warning, *local_plan.warning_details)})
     return local_plan.beside(*peer_plans.values())
 
 
@@ -72,8 +72,11 @@ def _plan_from_reply(host: str, part: list[PlanView] | VswitchctlError, here: Pl
         raise part
     if not isinstance(part, RetryableError | NotFound):
         raise type(part)(f"on host '{host}': {part.message}", part.remedy)
-    warning = (
-        f"{part.message}; to see the changes for host '{host}', run the plan again when that host is "
-        "available"
+    warning = WarningView(
+        code="host-unreachable",
+        message=part.message,
+        remedy=f"to see the changes for host '{host}', run the plan again when that host is available",
     )
-    return PlanView(topology=here.topology, generation=here.generation, changes=(), warnings=(warning,))
+    return PlanView(
+        topology=here.topology, generation=here.generation, changes=(), warning_details=(warning,)
+    )

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from vswitchctl.intent.token_commands import covering_scopes
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import tenant_name
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pki.tokens import TokenService
 
 
@@ -19,11 +21,14 @@ def with_token_warnings(
     deleted = stored.topology.tenants.keys() - set(kept_tenants)
     if not deleted:
         return plan
-    scopes = [tenant_name(token.tenant) for token in tokens.tokens() if token.tenant]
-    with_tokens = {scope.name for scope in scopes if scope.within(stored.topology.name)}
+    scopes = {tenant_name(token.tenant) for token in tokens.tokens() if token.tenant}
     warnings = [
-        f"deleting tenant '{tenant}' revokes its API tokens, unless they also cover another topology. A "
-        "rollback does not bring them back, so you would have to create new ones"
-        for tenant in sorted(deleted & with_tokens)
+        WarningView(
+            code="tokens-revoked",
+            message=f"deleting tenant '{tenant}' revokes its API tokens, unless they also cover another "
+            "topology. A rollback does not bring them back, so you would have to create new ones",
+        )
+        for tenant in sorted(deleted)
+        if scopes & covering_scopes(stored.topology.name, tenant)
     ]
-    return plan.model_copy(update={"warnings": (*plan.warnings, *warnings)})
+    return plan.with_warnings(*warnings)

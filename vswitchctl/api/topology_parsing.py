@@ -61,6 +61,7 @@ class _ParsedBody:
     body: bytes
     layout: bytes
     document: TopologyDocument
+    warnings: tuple[Finding, ...]
 
 
 class DocumentParser:
@@ -72,17 +73,22 @@ class DocumentParser:
     def __init__(self) -> None:
         self._last: _ParsedBody | None = None
 
-    def __call__(self, body: bytes, stored: TopologyLookup) -> TopologyDocument:
-        """Parse a JSON topology document. Raise ValidationError if it does not match the schema."""
+    def __call__(
+        self, body: bytes, stored: TopologyLookup, decoded: Any = None
+    ) -> tuple[TopologyDocument, tuple[Finding, ...]]:
+        """Parse a JSON body, and return its document and warnings. Raise ValidationError on errors.
+
+        `decoded` is the body as plain data, if the caller has it already.
+        """
         last = self._last
         digest = sha256(body).digest()
         if last is None or last.body != digest:
-            last = _parse_body(body, digest, last)
+            last = _parse_body(body, decoded, digest, last)
         topology = _reuse_stored_objects(last.document.topology, stored)
         if topology is not last.document.topology:
             last = replace(last, document=last.document.model_copy(update={"topology": topology}))
         self._last = last
-        return last.document
+        return last.document, last.warnings
 
 
 def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topology:
@@ -127,23 +133,27 @@ class FileParser:
 
 
 @without_collecting
-def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
+def _parse_body(body: bytes, data: Any, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
     """Parse the JSON topology in a request body, or raise ValidationError.
 
     If only the ACLs and groups differ from the previous request (`last`), the other sections are not parsed
     again.
     """
+    document = None
     try:
-        data = from_json(body)
-        topology = data["topology"]
+        if data is None:
+            data = from_json(body)
+        topology = dict(data["topology"])
         policy = {name: topology.pop(name) for name in POLICY_SECTIONS if name in topology}
         layout = sha256(to_json(topology)).digest()
         if last is not None and last.layout == layout:
-            return _ParsedBody(digest, layout, _with_policy(data, policy, last.document.topology))
+            document = _with_policy(data, policy, last.document.topology)
     except (ValueError, TypeError, KeyError, AttributeError):
         # The request is malformed, so let pydantic validate the whole body and report the exact error.
         layout = b""
-    return _ParsedBody(digest, layout, TopologyDocument.model_validate_json(body))
+    if document is None:
+        document = TopologyDocument.model_validate_json(body)
+    return _ParsedBody(digest, layout, document, request_warnings(data["topology"]))
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
@@ -190,22 +200,22 @@ async def read_document(
         return None if stored_topology is None else stored_topology.declared
 
     if not is_yaml(request):
-        document = await in_thread(waiting, lambda: _parse_json_request(body, stored))
-        request.state.warnings = await in_thread(waiting, lambda: _find_json_warnings(body))
+        decoded = getattr(request.state, "decoded", None)
+        document, request.state.warnings = await in_thread(
+            waiting, lambda: _parse_json_request(body, stored, decoded)
+        )
         return document
     document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
     request.state.file = file, body
     return document
 
 
-def _find_json_warnings(body: bytes) -> tuple[Finding, ...]:
-    return request_warnings(from_json(body)["topology"])
-
-
-def _parse_json_request(body: bytes, stored: TopologyLookup) -> TopologyDocument:
+def _parse_json_request(
+    body: bytes, stored: TopologyLookup, decoded: Any
+) -> tuple[TopologyDocument, tuple[Finding, ...]]:
     """Parse a JSON topology, and report schema errors as RequestValidationError, as FastAPI does."""
     try:
-        return _parse(body, stored)
+        return _parse(body, stored, decoded)
     except ValidationError as error:
         errors = error.errors(include_url=False)
         raise RequestValidationError(

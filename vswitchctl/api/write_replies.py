@@ -16,6 +16,7 @@ from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response
+from vswitchctl.api.request_findings import request_findings
 from vswitchctl.api.routes.operations import wait_for_end
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
@@ -89,7 +90,7 @@ class Write:
         if wait is not None and view.state is OperationState.FAILED:
             return problem_response(operation_problem(view), headers)
         succeeded = wait is not None and view.state is OperationState.DONE
-        findings = tuple(map(str, getattr(self._request.state, "warnings", ())))
+        findings = request_findings(self._request)
         return Response(
             view.model_copy(update={"findings": findings}).model_dump_json(),
             status_code=HTTPStatus.OK if succeeded else HTTPStatus.ACCEPTED,

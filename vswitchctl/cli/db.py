@@ -291,6 +291,8 @@ def restore(
     backup_file, result = restoring.run()
     reserved = [reservation._asdict() for reservation in result.reserved]
     document = {"file": file, "before": backup_file, **result._asdict(), "reserved": reserved}
+    document["warning_details"] = [warning.model_dump(mode="json") for warning in result.warning_details]
+    document["warnings"] = result.warnings
     _print_result(json, document, _format_restored(file, result), backup_file)
     if not json:
         for warning in result.warnings:

@@ -19,6 +19,7 @@ from vswitchctl.cli.plan_text import (
     action_counts,
     address_lines,
     change_lines,
+    interruption_lines,
     traffic_lines,
     unmatched_lines,
 )
@@ -156,7 +157,8 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # Use getattr(), because older daemons do not send the field `unmatched_vms`.
+    # Use getattr(), because older daemons do not send the fields `interruptions` and `unmatched_vms`.
+    yield from interruption_lines(getattr(view, "interruptions", ()), verbose=verbose)
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]

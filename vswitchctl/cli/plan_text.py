@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
+    from vswitchctl.model.views.interruptions import InterruptionView
     from vswitchctl.model.views.plan import (
         AddressChange,
         ChangedPairs,
@@ -63,6 +64,17 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
 def change_text(change: DeclaredChange) -> str:
     """Format one planned change as a line of plain text, without shortening long values."""
     return f"{MARKS[change.action][0]} {_title(change)}{_details(change, True)}"
+
+
+def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bool = False) -> Iterator[Line]:
+    """Yield a heading and a line for each interruption of traffic."""
+    if interruptions:
+        yield [("Interruptions:", "bold")]
+    shown = interruptions if verbose else interruptions[:MAX_LINES]
+    for entry in shown:
+        yield [(f"  {entry.message}", "yellow" if entry.kind == "unknown" else "red")]
+    if len(shown) < len(interruptions):
+        yield [(f"  and {len(interruptions) - len(shown)} more; --verbose lists all", "red")]
 
 
 def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:

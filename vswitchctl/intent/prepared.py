@@ -14,6 +14,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.change_set import ChangeSet
 
@@ -56,7 +57,7 @@ class Prepared:
     kept: tuple[str, ...]
     """The standalone nodes that stay although the submitted document does not list them."""
     freed: Owners
-    warnings: tuple[str, ...]
+    warnings: tuple[WarningView, ...]
 
 
 Prepare = Callable[[Basis], Prepared]

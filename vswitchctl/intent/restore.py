@@ -39,6 +39,7 @@ from vswitchctl.intent.reserved_nics import AddressedNic, Nics, plan_addresses
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, FAILED_TUNNEL, HOST, MEMBER, MOVE, WRITE_LOG
 from vswitchctl.model.state.migrated_vms import CLUSTER
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pki.text_keys import TextKeys
 from vswitchctl.settings import Settings
 
@@ -60,7 +61,11 @@ class Restored(NamedTuple):
     topologies: Sequence[str]
     tokens: Sequence[str]
     reserved: Sequence[AddressedNic]
-    warnings: Sequence[str]
+    warning_details: Sequence[WarningView]
+
+    @property
+    def warnings(self) -> list[str]:
+        return [str(warning) for warning in self.warning_details]
 
 
 class Restore:
@@ -128,7 +133,7 @@ class _Plan:
         self._addresses = plan_addresses(self._nics, Nics(current), self._topologies)
         self._moves = list(self._restored_moves())
         warnings = (
-            *adoption.problems,
+            *(WarningView(code="host-not-adopted", message=problem) for problem in adoption.problems),
             *self._host_warnings(former),
             *self._address_warnings(),
             *self._topology_warnings(),
@@ -186,36 +191,43 @@ class _Plan:
         last = {(move["topology"], move["node"]): move for move in moves}
         yield from (last[node] | {"host": CLUSTER} for node in sorted(declared & last.keys()))
 
-    def _host_warnings(self, former: set[str]) -> Iterator[str]:
+    def _host_warnings(self, former: set[str]) -> Iterator[WarningView]:
         if self._host != self._settings.host:
-            yield (
-                f"this host takes the name '{self._host}', because the topologies of the backup list that "
-                "host. The daemon is restarted"
+            yield WarningView(
+                code="host-renamed",
+                message=f"this host takes the name '{self._host}', because the topologies of the backup "
+                "list that host. The daemon is restarted",
             )
         for row in sorted(self._backup[TOPOLOGY].values(), key=lambda row: str(row["name"])):
             missing = sorted(hosts_of(row) - self._site - former)
             if missing:
-                yield (
-                    f"topology '{row['name']}' needs hosts that are not part of this site yet: "
-                    f"{', '.join(missing)}. Their networks come back when they join the cluster under these "
-                    "names"
+                yield WarningView(
+                    code="hosts-missing",
+                    message=f"topology '{row['name']}' needs hosts that are not part of this site yet: "
+                    f"{', '.join(missing)}. Their networks come back when they join the cluster "
+                    "under these names",
                 )
         for move in self._moves:
-            yield (
-                f"node '{move['node']}' of topology '{move['topology']}' had migrated to host {move['to']}, "
-                "and has its network only on that host"
+            yield WarningView(
+                code="node-migrated",
+                message=f"node '{move['node']}' of topology '{move['topology']}' had migrated to host "
+                f"{move['to']}, and has its network only on that host",
             )
 
-    def _address_warnings(self) -> Iterator[str]:
+    def _address_warnings(self) -> Iterator[WarningView]:
         for now, former in self._addresses.renumbered:
-            yield (
-                f"{now.description} gets its former address {' '.join(former.addresses)} instead of "
-                f"{' '.join(now.addresses)}. Restart the VM, or renew its DHCP lease"
+            yield WarningView(
+                code="vm-renumbered",
+                message=f"{now.description} gets its former address {' '.join(former.addresses)} instead "
+                f"of {' '.join(now.addresses)}",
+                remedy="Restart the VM, or renew its DHCP lease",
             )
         for nic, holder in self._addresses.lost:
-            yield (
-                f"{nic.description} does not get its address {' '.join(nic.addresses)} back, because "
-                f"{holder.description} has it now. To free the address, undefine that VM before the restore"
+            yield WarningView(
+                code="address-taken",
+                message=f"{nic.description} does not get its address {' '.join(nic.addresses)} back, "
+                f"because {holder.description} has it now",
+                remedy="To free the address, undefine that VM before the restore",
             )
         absent = {nic.key for nic in self._addresses.reserved}
         vms = {(nic.topology, nic.network, nic.vm, nic.uuid): nic.key for nic in self._nics.joined}
@@ -225,25 +237,34 @@ class _Plan:
             if counts[topology, network, name] > 1 and key in absent:
                 ambiguous.add((topology, network, name))
         for topology, network, name in sorted(ambiguous):
-            yield (
-                f"several VMs in network {topology}/{network} had the name '{name}'. In ACLs and NAT rules, "
-                "the name will mean the VM that comes back first"
+            yield WarningView(
+                code="vm-name-ambiguous",
+                message=f"several VMs in network {topology}/{network} had the name '{name}'. In ACLs and "
+                "NAT rules, the name will mean the VM that comes back first",
             )
 
-    def _topology_warnings(self) -> Iterator[str]:
+    def _topology_warnings(self) -> Iterator[WarningView]:
         removed = sorted(_names(self._current, TOPOLOGY) - self._topologies)
         if removed:
-            yield f"the restore destroys the topologies that the backup does not have: {', '.join(removed)}"
+            yield WarningView(
+                code="topologies-destroyed",
+                message="the restore destroys the topologies that the backup does not have: "
+                f"{', '.join(removed)}",
+            )
         for row in self._backup[tables.CONFIRMATION].values():
-            yield (
-                f"generation {row['generation']} of topology '{row['topology']}' was not confirmed at the "
-                "time of the backup, so it is rolled back after its deadline. To keep it, apply it again"
+            yield WarningView(
+                code="unconfirmed",
+                message=f"generation {row['generation']} of topology '{row['topology']}' was not "
+                "confirmed at the time of the backup, so it is rolled back after its deadline",
+                remedy="To keep it, apply it again",
             )
         unreadable = sorted(self._unreadable_files())
         if unreadable:
-            yield (
-                f"the comments and the layout of these topology files are lost: {', '.join(unreadable)}. "
-                "This host lacks the key of the stored text, but the topologies themselves are complete"
+            yield WarningView(
+                code="file-text-lost",
+                message="the comments and the layout of these topology files are lost: "
+                f"{', '.join(unreadable)}. This host lacks the key of the stored text, but the "
+                "topologies themselves are complete",
             )
 
     def _unreadable_files(self) -> Iterator[str]:

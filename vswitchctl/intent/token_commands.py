@@ -65,6 +65,11 @@ class EndedTokens(NamedTuple):
         return f"{summary}; tokens revoked: {list_some(self.names)}" if self.names else summary
 
 
+def covering_scopes(topology: str, tenant: str) -> set[TenantName]:
+    """Return the scopes of the tokens that a tenant of a topology keeps alive."""
+    return {TenantName(tenant), TenantName(tenant, topology)}
+
+
 def find_ended_tokens(tables: Any, topology: str, tenants: Collection[str]) -> EndedTokens:
     """Return the tokens that end when a topology gets these tenants.
 
@@ -78,5 +83,5 @@ def find_ended_tokens(tables: Any, topology: str, tenants: Collection[str]) -> E
     for row in tables[TOPOLOGY.name].rows.values():
         for tenant in row.tenants:
             if row.name != topology or tenant.name in tenants:
-                lasting |= {TenantName(tenant.name), TenantName(tenant.name, row.name)}
+                lasting |= covering_scopes(row.name, tenant.name)
     return EndedTokens(tuple(sorted(row.name for row in tokens if tenant_name(row.tenant) not in lasting)))

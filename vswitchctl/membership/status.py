@@ -24,6 +24,7 @@ from vswitchctl.membership.store import RosterStore
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.database import MemberView
 from vswitchctl.model.views.membership import ConnectivityView
+from vswitchctl.model.views.warnings import WarningView, WithWarnings
 from vswitchctl.settings import Settings
 
 POLL_INTERVAL: Final = 0.5
@@ -53,7 +54,7 @@ class InvitationView(View):
     expires: datetime
 
 
-class MembershipView(View):
+class MembershipView(WithWarnings):
     """The cluster as this host sees it. `role` is the role of this host."""
 
     role: Literal["standalone", "member", "host", "removed"]
@@ -61,7 +62,6 @@ class MembershipView(View):
     invitations: tuple[InvitationView, ...] = ()
     rotating: bool = False
     problems: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
 class _Fault(NamedTuple):
@@ -125,7 +125,7 @@ def read_status(settings: Settings) -> MembershipView:
         ),
         rotating=bool(roster.cluster.rotation),
         problems=tuple(_find_problems(roster, hosts, faults, has_quorum)),
-        warnings=tuple(_find_warnings(roster, servers or {})),
+        warning_details=tuple(_find_warnings(roster, servers or {})),
     )
 
 
@@ -245,19 +245,25 @@ def _find_problems(
         yield f"these hosts are not ready: {', '.join(names)}; run 'vswitchctl doctor' on these hosts"
 
 
-def _find_warnings(roster: Roster, servers: Mapping[str, MemberView]) -> Iterator[str]:
+def _find_warnings(roster: Roster, servers: Mapping[str, MemberView]) -> Iterator[WarningView]:
     known = {contact.location.raft for contact in roster.contacts.values()}
     for address, server in servers.items():
         if address not in known and not server.reachable and len(servers) > len(roster.cluster.members):
-            yield (
-                f"the database server {address} belongs to no host, but counts for the majority; to remove "
-                f"it, run: vswitchctl db leave --member {address}"
+            yield WarningView(
+                code="server-without-host",
+                message=f"the database server {address} belongs to no host, but counts for the majority",
+                remedy=f"to remove it, run: vswitchctl db leave --member {address}",
             )
     lagging = [name for name in decisions.lagging_hosts(roster) if roster.hosts[name].step]
     if lagging and not roster.cluster.rotation:
-        yield f"these hosts accept revoked certificates until their daemons reconnect: {', '.join(lagging)}"
+        yield WarningView(
+            code="revocation-pending",
+            message="these hosts accept revoked certificates until their daemons reconnect: "
+            f"{', '.join(lagging)}",
+        )
     if decisions.wanted_member_count(roster) < decisions.MEMBER_COUNTS[0]:
-        yield (
-            "the cluster needs three eligible hosts to survive the loss of a member; to add a host, run: "
-            "vswitchctl cluster invite NAME --eligible"
+        yield WarningView(
+            code="too-few-members",
+            message="the cluster needs three eligible hosts to survive the loss of a member",
+            remedy="to add a host, run: vswitchctl cluster invite NAME --eligible",
         )

@@ -1,8 +1,9 @@
-"""Report a validation error of a change at a place that the user can edit."""
+"""Report the findings of a change's validation, and place an error where the user can edit it."""
 
 from __future__ import annotations
 
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.views.warnings import VALIDATION, WarningView
 from vswitchctl.planning.requests import Merged
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding
@@ -13,6 +14,11 @@ _REMOVAL_REMEDY = (
     "remove the node with 'vswitchctl node remove' and try again (the node was added with a command or "
     "the API, and is not in the topology file)"
 )
+
+
+def as_warning(finding: Finding, code: str = VALIDATION) -> WarningView:
+    """Return a finding as a warning of a plan, which has no file and no line."""
+    return WarningView(code=code, entity=finding.path, message=finding.message, remedy=finding.remedy)
 
 
 def locate(issue: Issue, merged: Merged) -> Finding:

@@ -17,7 +17,10 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.interruptions import InterruptionView
 from vswitchctl.model.views.plan import ChangeView
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_setting import Attempt
 
 ReadHosts = Callable[[], Mapping[str, StoredHost]]
@@ -61,11 +64,20 @@ class HostPlan(NamedTuple):
     """The last attempt to apply each host setting, by the setting's class."""
 
 
+class HostChange(NamedTuple):
+    """A change of a stored topology, as one host sees it before the change is made."""
+
+    before: Stored
+    after: Stored | None
+    """The proposed topology with the future addresses of its VMs, or None if the topology is destroyed."""
+    loop: LoopHandle
+
+
 class ResourcePlan(NamedTuple):
     """The planned changes and warnings for the resources that one feature manages."""
 
     changes: Sequence[ChangeView] = ()
-    warnings: Sequence[str] = ()
+    warnings: Sequence[WarningView] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,11 +98,14 @@ class PlanHooks(Hooks):
     The hook must not depend on ACLs or groups, because it may be skipped if only they have changed.
     """
 
-    change_warnings: Callable[[Topology, Stored | None], Iterable[str]] = lambda *_: ()
+    change_warnings: Callable[[Topology, Stored | None], Iterable[WarningView]] = lambda *_: ()
     """Yield warnings about the difference between the new topology and the stored topology."""
 
-    host_warnings: Callable[[HostPlan], Iterable[str]] = lambda _: ()
+    host_warnings: Callable[[HostPlan], Iterable[WarningView]] = lambda _: ()
     """Yield warnings about the parts of the topology that will not work on this host."""
+
+    interruptions: Callable[[HostChange], Iterable[InterruptionView]] = lambda _: ()
+    """Yield the traffic that a change interrupts. Every host runs this hook, and equal entries are merged."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
     """This hook lists how applying the topology would change the feature's resources.

@@ -13,13 +13,14 @@ from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
 from vswitchctl.model.views.plan import FlowCount, PlanView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.vm_protection import lost_limit_warnings
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.similar_names import list_some
 
 
-def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[str]:
+def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[WarningView]:
     """Warn that the host's IP addresses will move between a network device and a bridge port.
 
     The warnings include advice on keeping the host reachable.
@@ -29,17 +30,19 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
             continue
         device = str(change.key)
         if change.action is Action.REMOVE:
-            yield (
-                f"{change.owner.entity}: this host's IP addresses and routes move back from port "
+            yield WarningView(
+                code="host-addresses-move",
+                entity=change.owner.entity,
+                message="this host's IP addresses and routes move back from port "
                 f"'{change.observed.port}' to device '{device}', and the host's connections pause "
-                "during the move"
+                "during the move",
             )
             continue
         port = change.desired.port
         addressed = netlink.addressed.get(device)
         addresses = sorted(addressed.addresses) if addressed is not None else []
         move = (
-            f"{change.owner.entity}: this change will move the host's IP addresses and routes from device "
+            f"this change will move the host's IP addresses and routes from device "
             f"'{device}' to port '{port}'. The host's connections will pause during the move"
         )
         moved = [f"The affected IP addresses are {', '.join(addresses)}"] if addresses else []
@@ -50,10 +53,15 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
             f"uses systemd-resolved, the DNS servers of '{device}' stop working until you configure them for "
             f"'{port}'"
         )
-        yield ". ".join([move, *moved, confirm, rename])
+        yield WarningView(
+            code="host-addresses-move",
+            entity=change.owner.entity,
+            message=". ".join([move, *moved]),
+            remedy=f"{confirm}. {rename}",
+        )
 
 
-def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[str]:
+def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[WarningView]:
     """Warn about the processes, such as containers, that run in the namespace of a deleted node."""
     owners = {
         str(change.key): change.owner
@@ -63,9 +71,11 @@ def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[str]:
     }
     for namespace, processes in sorted(find_processes(owners).items()):
         names = list_some([f"{name} (PID {pid})" for pid, name in sorted(processes.items())])
-        yield (
-            f"{owners[namespace].entity}: these processes run in the namespace and lose their network: "
-            f"{names}. They do not get it back with a new node of the same name until you restart them"
+        yield WarningView(
+            code="processes-stranded",
+            entity=owners[namespace].entity,
+            message=f"these processes run in the namespace and lose their network: {names}. They do not "
+            "get it back with a new node of the same name until you restart them",
         )
 
 
@@ -77,7 +87,7 @@ def build_host_plan(
     ovs: ObservedOvs,
     *,
     flows: bool,
-    warnings: tuple[str, ...] = (),
+    warnings: tuple[WarningView, ...] = (),
     vms: VmFacts | None = None,
 ) -> PlanView:
     """Return the planned changes to the devices, meters and flows of one host or remote switch.
@@ -123,6 +133,6 @@ def build_host_plan(
         generation=stored.generation,
         changes=tuple(views),
         flows=tuple(counts),
-        warnings=warnings,
+        warning_details=warnings,
         foreign=tuple(sorted(foreign)),
     )

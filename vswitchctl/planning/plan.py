@@ -20,14 +20,16 @@ from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
 from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.model.views.interruptions import merge_interruptions
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import acts_for_viewer
+from vswitchctl.model.views.warnings import WarningView, merge_warnings
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
-from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
+from vswitchctl.planning.feature_hooks import HostChange, HostCheck, HostPlan, PlanHooks
 from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.proposal import (
@@ -164,9 +166,10 @@ class Planner:
         renumbered = _renumbered(proposal)
         view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
         view = with_declared_plan(view, stored, renumbered)
+        warnings = (*validation_warnings(candidate.topology), *proposal.warnings, *view.warning_details)
         return view.model_copy(
             update={
-                "warnings": (*validation_warnings(candidate.topology), *proposal.warnings, *view.warnings),
+                "warning_details": merge_warnings(warnings),
                 "addresses": changed_addresses(candidate.declared, stored.declared if stored else None),
                 "kept": proposal.kept,
             }
@@ -192,8 +195,7 @@ class Planner:
         declared = apply_proposed_change(change, intent, self._loop.host)
         stored = intent[change.name]
         proposal = Proposal(stored, declared, with_joined_nics_and_moves(declared, stored), change.kept)
-        view = self._plan_host(proposal, _renumbered(proposal), intent, flows=flows, impact=impact)
-        return view.model_copy(update={"warnings": (*change.warnings, *view.warnings)})
+        return self._plan_host(proposal, _renumbered(proposal), intent, flows=flows, impact=impact)
 
     def _plan_host(
         self, proposal: Proposal, renumbered: Stored, intent: Intent, *, flows: bool, impact: bool
@@ -208,13 +210,21 @@ class Planner:
         if impact:
             view = with_budgets(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
-        feature_warnings: list[str] = []
+        feature_warnings: list[WarningView] = []
         for hooks in self._features:
             feature_warnings += hooks.change_warnings(proposal.declared.topology, stored)
         lost = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused_nics)
         vm_warnings = [*vm_protection_warnings(declared, host.facts.vms), *lost]
         vm_warnings += mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps)
-        return view.model_copy(update={"warnings": (*view.warnings, *feature_warnings, *vm_warnings)})
+        view = view.with_warnings(*feature_warnings, *vm_warnings)
+        return view if stored is None else self._with_interruptions(view, stored, renumbered)
+
+    def _with_interruptions(self, view: PlanView, before: Stored, after: Stored | None) -> PlanView:
+        change = HostChange(before, after, self._loop)
+        interruptions = list(view.interruptions)
+        for hooks in self._features:
+            interruptions += hooks.interruptions(change)
+        return view.model_copy(update={"interruptions": merge_interruptions(interruptions)})
 
     def _local_part(self, topology: Topology, candidate: Stored) -> Topology:
         return self._local_parts(topology, self._loop.host, candidate.home)
@@ -274,15 +284,18 @@ class Planner:
         changes = [change for resource in resources for change in resource.changes]
         planned_entities = {change.entity for change in changes}
         pending_warnings = (
-            f"{owner.entity}: {reason}"
+            WarningView(code="pending", entity=owner.entity, message=reason)
             for owner, reason in desired.pending.items()
             if owner.topology == topology.name and owner.entity not in planned_entities
         )
         warnings = (
             *topology_warnings(topology, local_topology, host.netlink, host.facts),
             *unreachable_address_warnings(local_topology, host.netlink, host.ovs),
-            *(f"{entity}: {text}" for entity, text in external_bridges(topology)),
-            *(text for hooks in self._features for text in hooks.host_warnings(plan)),
+            *(
+                WarningView(code="external-bridge", entity=entity, message=text)
+                for entity, text in external_bridges(topology)
+            ),
+            *(warning for hooks in self._features for warning in hooks.host_warnings(plan)),
             *pending_warnings,
         )
         view = build_host_plan(
@@ -295,8 +308,9 @@ class Planner:
             warnings=warnings,
             vms=host.facts.vms,
         )
-        warnings = (*view.warnings, *(text for resource in resources for text in resource.warnings))
-        return view.model_copy(update={"changes": (*view.changes, *changes), "warnings": warnings})
+        for resource in resources:
+            view = view.with_warnings(*resource.warnings)
+        return view.model_copy(update={"changes": (*view.changes, *changes)})
 
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
@@ -328,10 +342,9 @@ class Planner:
         changes = view.changes
         for hooks in self._features:
             changes += tuple(hooks.plan_destroy(plan))
-        warnings = (*view.warnings, *disconnected_vm_warnings(stored, None))
-        view = view.model_copy(
-            update={"changes": changes, "warnings": warnings, "declared": declared_plan(stored, None)}
-        )
+        view = view.with_warnings(*disconnected_vm_warnings(stored, None))
+        view = self._with_interruptions(view, stored, None)
+        view = view.model_copy(update={"changes": changes, "declared": declared_plan(stored, None)})
         return view.beside(*self._remote.plan_destroy(stored))
 
     def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:

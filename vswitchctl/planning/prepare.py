@@ -20,8 +20,9 @@ from vswitchctl.intent.prepared import Basis, Prepared
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import VALIDATION, WarningView
 from vswitchctl.planning.assertions import assertion_issues
-from vswitchctl.planning.change_findings import locate
+from vswitchctl.planning.change_findings import as_warning, locate
 from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.planning.numbering import allocate_numbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
@@ -81,18 +82,29 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
         home,
         places=allocate_rules(topology, stored),
     )
-    issues_left = (*stored_errors, *numbers.warnings, *_confirmation_warning(basis))
-    warnings = (issue._replace(severity="warning") for issue in issues_left)
+    warnings = (
+        *(_assertion_warning(finding) for finding in assertion_warnings),
+        *_as_warnings(stored_errors, VALIDATION),
+        *_as_warnings(numbers.warnings, "number-reused"),
+        *_as_warnings(_confirmation_warning(basis), "unconfirmed"),
+    )
     return Prepared(
         after,
         replace(change, sources=merged.changed_sources),
         merged.kept,
         numbers.freed,
-        (
-            *(str(finding) if finding.path else finding.message for finding in assertion_warnings),
-            *(str(finding_at(issue, Place("topology"))) for issue in warnings),
-        ),
+        warnings,
     )
+
+
+def _as_warnings(found: Iterable[Issue], code: str) -> list[WarningView]:
+    return [as_warning(finding_at(issue, Place("topology")), code) for issue in found]
+
+
+def _assertion_warning(finding: Finding) -> WarningView:
+    """Keep the line of the assertion in the warning, if the topology still has the assertion."""
+    message = str(replace(finding, remedy="")) if finding.path else finding.message
+    return WarningView(code="assertion", message=message, remedy=finding.remedy)
 
 
 def _choose_home(request: ChangeRequest, basis: Basis) -> str:

@@ -13,6 +13,7 @@ from vswitchctl.errors import Outdated
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, topology_change_set
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.joined_nics import with_joined_nics
@@ -40,7 +41,7 @@ class Proposal:
     """The new topology, with migrated VMs on their current hosts and with the VMs discovered in libvirt."""
     kept: tuple[str, ...]
     """The names of the nodes that stay in the topology although the new file does not list them."""
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[WarningView, ...] = ()
 
 
 def with_joined_nics_and_moves(candidate: Stored, known: Stored | None) -> Stored:
@@ -59,7 +60,7 @@ class ProposedChange(BaseModel):
 
     - `outline` is a hash of the names in the stored topology to which the change applies.
     - `sources` contains all 'file:line' locations if the plan lists single flows, and is otherwise empty.
-    - `warnings` contains the warnings of the sender's validation.
+    - `warnings` is empty. Release 0.9.0 requires the field, and repeats its entries in the reply.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
@@ -77,9 +78,7 @@ class ProposedChange(BaseModel):
     warnings: tuple[str, ...]
 
 
-def encode_proposal(
-    proposal: Proposal, warnings: tuple[str, ...], *, with_sources: bool
-) -> ProposedChange | None:
+def encode_proposal(proposal: Proposal, *, with_sources: bool) -> ProposedChange | None:
     """Return the difference between the proposed and the stored topology, or None if the topology is new."""
     old = proposal.stored
     new = proposal.declared
@@ -96,7 +95,7 @@ def encode_proposal(
         vnis=_diff_numbers(old.vnis, new.vnis),
         kept=proposal.kept,
         sources=dict(new.sources) if with_sources else {},
-        warnings=warnings,
+        warnings=(),
     )
 
 

@@ -17,6 +17,8 @@ from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.planning.change_findings import as_warning
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_submitted
@@ -179,14 +181,15 @@ def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) 
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 
-def validation_warnings(topology: Topology) -> tuple[str, ...]:
+def validation_warnings(topology: Topology) -> tuple[WarningView, ...]:
     """Return the warnings from validating a topology. These warnings are the same on all hosts."""
-    return tuple(str(finding) for finding in validate_submitted(topology) if finding.severity == "warning")
+    findings = validate_submitted(topology)
+    return tuple(as_warning(finding) for finding in findings if finding.severity == "warning")
 
 
 def topology_warnings(
     topology: Topology, here: Topology, netlink: ObservedNetlink, facts: Facts
-) -> tuple[str, ...]:
+) -> tuple[WarningView, ...]:
     """Return the warnings about this host's missing uplinks, MTUs and checksum offload.
 
     `here` is the part of the topology that is on this host.
@@ -196,14 +199,20 @@ def topology_warnings(
         nics = node.interfaces if type(node) is Uplink and not node.through_host else ()
         for device in sorted(set(nics) - netlink.devices.keys()):
             warnings.append(
-                f"nodes/{name}: device '{device}' does not exist yet, so the uplink's port stays "
-                "pending until the device appears"
+                WarningView(
+                    code="device-missing",
+                    entity=f"nodes/{name}",
+                    message=f"device '{device}' does not exist yet, so the uplink's port stays pending until "
+                    "the device appears",
+                )
             )
     largest_mtu = max((vif.mtu for vif in facts.vms.vifs.values()), default=0)
     may_exceed = largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values())
     mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu) if may_exceed else ()
-    warnings += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in mtu_problems]
-    warnings += [f"{problem}; {OFFLOAD_REMEDY}" for problem, _ in _find_wrong_checksums(here, facts)]
+    for entity, lost, remedy in mtu_problems:
+        warnings.append(WarningView(code="vm-mtu-too-large", entity=entity, message=lost, remedy=remedy))
+    for problem, _ in _find_wrong_checksums(here, facts):
+        warnings.append(WarningView(code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY))
     return tuple(warnings)
 
 

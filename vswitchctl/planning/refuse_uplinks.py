@@ -18,6 +18,7 @@ from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Bridge, Topology, Uplink
+from vswitchctl.model.views.warnings import WarningView
 
 ReadDeviceUses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
 """A function that returns the host's configuration, such as IP addresses, for each given device.
@@ -62,8 +63,15 @@ def refuse_used_uplinks(
             raise Conflict(f"{location}: {problem.what}", problem.remedy)
 
 
-def unreachable_address_warnings(here: Topology, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[str]:
+def unreachable_address_warnings(
+    here: Topology, netlink: ObservedNetlink, ovs: ObservedOvs
+) -> Iterator[WarningView]:
     """Yield a warning for each device on which the host's own IP addresses are unreachable."""
     kernel_bridges = {name for name, spec in ovs.owned.bridges.items() if spec.datapath_type == "system"}
     for problem in find_unreachable_addresses(here, netlink.addressed, kernel_bridges):
-        yield f"{problem.entity}: {problem.found}; {problem.remedy}"
+        yield WarningView(
+            code="host-address-unreachable",
+            entity=problem.entity,
+            message=problem.found,
+            remedy=problem.remedy,
+        )

@@ -15,6 +15,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import acts_for_viewer
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.host_changes import build_host_plan
@@ -127,24 +128,26 @@ def _plan_removal(switch: RemoteSwitch, reached: SwitchConnection, stored: Store
 
 def _unreachable_plan(stored: Stored, switch: RemoteSwitch, error: RetryableError) -> PlanView:
     """Return the plan for an unreachable switch, which only warns that the changes are unknown."""
-    warning = (
-        f"the changes for the remote switch of node {_first_bridge(switch)} "
-        f"are unknown: {error.message}; run "
-        "'vswitchctl plan' again when the switch is reachable"
+    warning = WarningView(
+        code="switch-unreachable",
+        message=f"the changes for the remote switch of node {_first_bridge(switch)} are unknown: "
+        f"{error.message}",
+        remedy="run 'vswitchctl plan' again when the switch is reachable",
     )
     return PlanView(
-        topology=stored.topology.name, generation=stored.generation, changes=(), warnings=(warning,)
+        topology=stored.topology.name, generation=stored.generation, changes=(), warning_details=(warning,)
     )
 
 
 def _unchecked_plan(stored: Stored, switch: RemoteSwitch) -> PlanView:
     """Return the plan for a switch that is not stored yet, whose address a viewer could choose freely."""
-    warning = (
-        f"the remote switch of node {_first_bridge(switch)} was not checked, because the daemon connects "
-        "to a new address only for an operator"
+    warning = WarningView(
+        code="switch-unchecked",
+        message=f"the remote switch of node {_first_bridge(switch)} was not checked, because the daemon "
+        "connects to a new address only for an operator",
     )
     return PlanView(
-        topology=stored.topology.name, generation=stored.generation, changes=(), warnings=(warning,)
+        topology=stored.topology.name, generation=stored.generation, changes=(), warning_details=(warning,)
     )
 
 

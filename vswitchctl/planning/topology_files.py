@@ -21,6 +21,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import DocumentFindingView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, TopologyFileView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pki.text_keys import TextKeys
 from vswitchctl.planning.undone_generations import undone_generations
 from vswitchctl.topology.change_set import flat_sources
@@ -97,8 +98,12 @@ class TopologyFiles:
             if self._store.connected:
                 undone = undone_generations(self._store, stored, topology, is_yaml=is_yaml)
                 return plan.model_copy(update={"undone": undone})
-        warning = "the intent database is not reachable, so the plan cannot say whose changes it would undo"
-        return plan.model_copy(update={"warnings": (*plan.warnings, warning)})
+        warning = WarningView(
+            code="history-unreachable",
+            message="the intent database is not reachable, so the plan cannot say whose changes it would "
+            "undo",
+        )
+        return plan.with_warnings(warning)
 
     def _original(self, topology: Topology, sources: Mapping[str, str], generation: int) -> TopologyFileView:
         file, applied_text = self._decrypt(self._store.text(topology.name, generation))

@@ -8,11 +8,12 @@ from vswitchctl.compiler.vm_nics import VmNic, running_nic_mtus
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 
 
 def mtu_warnings(
     stored: Stored | None, candidate: Stored, domains: ObservedDomains, plugged_taps: Collection[str]
-) -> Iterator[str]:
+) -> Iterator[WarningView]:
     """Yield a warning for each running NIC of this host whose MTU changes."""
     if stored is None:
         return
@@ -20,10 +21,13 @@ def mtu_warnings(
     for vm, mtu in running_nic_mtus(candidate.topology, domains):
         old_mtu = old_mtus.get(vm.entity, mtu)
         if mtu not in (old_mtu, vm.nic.mtu):
-            yield (
-                f"{vm.entity}: the MTU changes from {old_mtu} to {mtu} while VM '{vm.domain.name}' is "
-                f"running. Until the VM uses the new MTU, packets of more than {min(old_mtu, mtu)} bytes "
-                f"can be lost; {_remedy(candidate.topology, vm, mtu, plugged_taps)}"
+            yield WarningView(
+                code="vm-mtu-changes",
+                entity=vm.entity,
+                message=f"the MTU changes from {old_mtu} to {mtu} while VM '{vm.domain.name}' is running. "
+                f"Until the VM uses the new MTU, packets of more than {min(old_mtu, mtu)} bytes "
+                "can be lost",
+                remedy=_remedy(candidate.topology, vm, mtu, plugged_taps),
             )
 
 

@@ -14,6 +14,7 @@ from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import NicRefusal
 from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.model.views.warnings import WarningView
 
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
@@ -34,22 +35,28 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
         raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in newly_unprotected[:4]))
 
 
-def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
+def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[WarningView]:
     """Warn about renamed VMs, and about NICs whose protections in libvirt XML are not enforced."""
     for end, lost in find_unprotected_interfaces(here, vms):
-        yield f"interfaces/{end}: {lost.what}; {lost.remedy}"
+        yield WarningView(
+            code="vm-unprotected", entity=f"interfaces/{end}", message=lost.what, remedy=lost.remedy
+        )
     if not vms.names:
         return
     for name, node in here.nodes.items():
         if isinstance(node, Vm) and node.domain not in vms.domains:
             renamed = next((mac for mac in node.nics if vms.names.get(mac)), None)
             if renamed is not None:
-                yield f"nodes/{name}: {vms.vif(VifKey(node.domain, renamed)).reason}"
+                yield WarningView(
+                    code="vm-renamed",
+                    entity=f"nodes/{name}",
+                    message=vms.vif(VifKey(node.domain, renamed)).reason,
+                )
 
 
 def disconnected_vm_warnings(
     stored: Stored | None, after: Topology | None, refused: Mapping[EntityId, NicRefusal] | None = None
-) -> Iterator[str]:
+) -> Iterator[WarningView]:
     """Warn if a change would disconnect VMs that are not listed in the topology file.
 
     These VMs joined one of the topology's networks through their libvirt XML.
@@ -65,15 +72,17 @@ def disconnected_vm_warnings(
             and name not in stored.declared.nodes
             and not remaining_macs.issuperset(node.nics)
         ):
-            warning = (
-                f"nodes/{name}: {node.description} will be disconnected from a network, although its "
+            message = (
+                f"{node.description} will be disconnected from a network, although its "
                 "libvirt XML still specifies that network"
             )
             reason = (refused or {}).get(Section.NODES.id(name))
-            yield f"{warning}: {reason}" if reason else warning
+            if reason:
+                message += f": {reason}"
+            yield WarningView(code="vm-disconnected", entity=Section.NODES.id(name), message=message)
 
 
-def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str]:
+def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[WarningView]:
     """Warn about VMs that will have no outbound bandwidth limit after leaving Open vSwitch.
 
     Attaching a VM to Open vSwitch removes libvirt's own limit, and libvirt restores it only when the VM
@@ -83,8 +92,10 @@ def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str
     for device in sorted(limited.keys() & set(released)):
         (domain, mac), rate = limited[device]
         command = f"virsh domiftune {domain} {mac} --live --outbound {rate // 8}"
-        yield (
-            f"after this change, the NIC of VM '{domain}' will have no outbound bandwidth limit. If the "
-            "VM's XML also has peak and burst values, give them to virsh as --outbound "
-            f"AVERAGE,PEAK,BURST; set the limit again with: {command}"
+        yield WarningView(
+            code="vm-limit-lost",
+            message=f"after this change, the NIC of VM '{domain}' will have no outbound bandwidth limit. "
+            "If the VM's XML also has peak and burst values, give them to virsh as --outbound "
+            "AVERAGE,PEAK,BURST",
+            remedy=f"set the limit again with: {command}",
         )

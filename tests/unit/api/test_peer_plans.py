@@ -72,8 +72,9 @@ def test_an_unchanged_file_shows_the_drift_and_the_warnings_of_other_hosts() -> 
     plan = compare_plans(cluster, file_request(text, file="new.yaml"))
     changes = {(change["host"], change["name"], change["source"]) for change in plan["changes"]}
     assert ("hv1", "br-hv1", "new.yaml:20") in changes
-    warnings = " ".join(warning for warning in plan["warnings"] if warning.startswith("hv1: "))
-    assert "prefix length /24" in warnings and "'eno1' does not exist" in warnings and "MTU 9000" in warnings
+    warnings = " ".join(warning for warning in plan["warnings"] if "hv1" in warning.partition(": ")[0])
+    assert sum("prefix length /24" in warning for warning in plan["warnings"]) == 1
+    assert "'eno1' does not exist" in warnings and "MTU 9000" in warnings
 
 
 def test_another_host_can_refuse_the_change() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -34,8 +35,13 @@ def others() -> list[Topology]:
     return [*found, document(Random(2)), TOPOLOGY.model_copy(update={"acls": {}, "groups": {}}), TOPOLOGY]
 
 
+def json_parser() -> Callable[..., TopologyDocument]:
+    parser = DocumentParser()
+    return lambda body, stored: parser(body, stored)[0]
+
+
 def test_each_body_is_parsed_as_it_would_be_alone() -> None:
-    parse = DocumentParser()
+    parse = json_parser()
     for number, topology in enumerate(others()):
         posted = body(topology, sources={"topology": f"t.yaml:{number}"}, exact=bool(number % 2))
         found = parse(posted, lambda _: None)
@@ -44,7 +50,7 @@ def test_each_body_is_parsed_as_it_would_be_alone() -> None:
 
 
 def test_what_is_stored_already_is_the_stored_object() -> None:
-    parse = DocumentParser()
+    parse = json_parser()
     edited = others()[0]
     for topology in (TOPOLOGY, edited):
         found = parse(body(topology), lambda _: TOPOLOGY).topology
@@ -64,7 +70,7 @@ def test_a_rule_with_an_unknown_peer_is_refused_where_only_acls_were_edited(kind
     "posted", [b"", b"[]", b"{}", b'{"topology": 1}', b'{"topology": {"name": 1, "acls": 2}}']
 )
 def test_an_invalid_body_has_the_errors_of_the_model(posted: bytes) -> None:
-    parse = DocumentParser()
+    parse = json_parser()
     parse(body(TOPOLOGY), lambda _: None)
     with pytest.raises(ValidationError) as expected:
         TopologyDocument.model_validate_json(posted)
@@ -74,7 +80,7 @@ def test_an_invalid_body_has_the_errors_of_the_model(posted: bytes) -> None:
 
 
 def test_an_invalid_rule_has_the_errors_of_the_whole_document() -> None:
-    parse = DocumentParser()
+    parse = json_parser()
     parse(body(TOPOLOGY), lambda _: None)
     data = json.loads(body(TOPOLOGY))
     next(iter(data["topology"]["acls"].values()))[0]["action"] = "perhaps"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,11 +12,14 @@ import yaml
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
 from tests.support.samples.changed_shop import SHOP, edited, stored
+from vswitchctl.api.request_findings import with_findings
 from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.planning.change_findings import as_warning
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.topology.validate import validate_submitted
 
@@ -30,7 +33,8 @@ def as_plain_data(view: PlanView, exclude: set[str] | None = None) -> Any:
 
 def test_both_clients_show_the_declared_change_and_no_device(capsys: pytest.CaptureFixture[str]) -> None:
     declared = declared_plan(stored(SHOP), edited((", acls: postgres", "")))
-    view = DRIFT.model_copy(update={"declared": declared, "warnings": ("a warning",)})
+    view = DRIFT.model_copy(update={"declared": declared})
+    view = view.with_warnings(WarningView(code="example", message="a warning"))
     for shown in (view, as_plain_data(view)):
         show_plan(shown)
         assert capsys.readouterr().out.splitlines() == [
@@ -90,28 +94,38 @@ def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture
         }
     )
     (finding,) = validate_submitted(unlinked)
-    of_hosts = (f"hv1: {finding}", f"hv2: {finding}", "hv2: a device is missing")
-    view = PlanView(topology="shop", generation=0, changes=(), warnings=of_hosts)
+    missing = WarningView(code="device-missing", message="a device is missing")
+    own = DRIFT.with_warnings(as_warning(finding)).located("hv1")
+    view = own.beside(plan_of_older_host(str(finding), str(missing)).located("hv2"))
+    assert view.warnings == (str(finding), "hv2: a device is missing")
 
     def warnings(view: PlanView, document: object = None) -> list[str]:
-        show_plan(view, document=document)
+        show_plan(as_plain_data(view), document=document)
         return [line for line in capsys.readouterr().out.splitlines() if line.startswith("warning")]
 
+    request: Any = SimpleNamespace(state=SimpleNamespace(warnings=()), headers={})
+    view = with_findings(view, request, unlinked)
     other = "warning: hv2: a device is missing"
     assert warnings(view) == [f"warning: {finding.path}: {finding.message}; {finding.remedy}", other]
-    with_line = str(replace(finding, file="shop.yaml", line=7))
-    assert warnings(view.model_copy(update={"findings": (with_line,)})) == [other]
     assert warnings(view, TopologyDocument(topology=unlinked)) == [other]
 
 
+def plan_of_older_host(*warnings: str) -> PlanView:
+    reply = {"topology": "shop", "generation": 0, "changes": [], "warnings": warnings}
+    return PlanView.model_validate_json(json.dumps(reply))
+
+
+def test_the_warnings_of_an_older_daemon_are_printed(capsys: pytest.CaptureFixture[str]) -> None:
+    show_plan(as_plain_data(plan_of_older_host("hv1: no libvirt"), {"warning_details", "interruptions"}))
+    assert "warning: hv1: no libvirt" in capsys.readouterr().out
+
+
 def test_a_warning_of_several_hosts_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
-    warnings = (
-        "hv2: nodes/a: it is lost",
-        "hv1: no libvirt",
-        "hv1: nodes/a: it is lost",
-        "nodes/b: it is lost",
-    )
-    show_plan(PlanView(topology="shop", generation=0, changes=(), warnings=warnings))
+    lost = WarningView(code="lost", entity="nodes/a", message="it is lost")
+    older = plan_of_older_host("no libvirt", "nodes/a: it is lost").located("hv1")
+    view = DRIFT.with_warnings(lost).located("hv2").beside(older, plan_of_older_host("nodes/b: it is lost"))
+    assert view.warning_details[0] == lost.model_copy(update={"hosts": ("hv1", "hv2")})
+    show_plan(view)
     assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("warning")] == [
         "warning: hv1, hv2: nodes/a: it is lost",
         "warning: hv1: no libvirt",

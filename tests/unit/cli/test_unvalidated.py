@@ -145,7 +145,7 @@ def test_a_complete_apply_runs_without_pydantic(cli: CommandLine) -> None:
 
 
 def test_the_required_fields_exist_in_the_views() -> None:
-    assert PlanView.model_fields.keys() >= PLAN_FIELDS
+    assert {*PlanView.model_fields, *PlanView.model_computed_fields} >= PLAN_FIELDS
     assert OperationView.model_fields.keys() >= OPERATION_FIELDS
 
 

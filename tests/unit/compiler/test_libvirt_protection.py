@@ -104,7 +104,7 @@ def test_protection_that_would_end_is_refused_until_it_is_declared(
         assert compile_wiring(topology(**declared), Facts(vms=vms)).netlink.taps.keys() == {"vnet0"}
     # Who has plugged it already can still change the rest, and is told.
     refuse_lost_protection(topology(), topology(), vms)
-    assert said in "".join(vm_protection_warnings(topology(), vms))
+    assert said in "".join(map(str, vm_protection_warnings(topology(), vms)))
 
 
 def test_a_limit_on_the_other_way_replaces_none() -> None:
@@ -117,7 +117,7 @@ def test_a_limit_on_the_other_way_replaces_none() -> None:
 def test_a_plan_that_releases_a_nic_names_the_limit_that_stays_off() -> None:
     """libvirt sets it when the guest starts, and Open vSwitch has removed it."""
     vms = facts("<bandwidth><outbound average='1000'/></bandwidth>", {"vnet0": TapSpec(LINK, "virbr0")})
-    (said,) = lost_limit_warnings({"vnet0", "vnet1"}, vms)
+    (said,) = map(str, lost_limit_warnings({"vnet0", "vnet1"}, vms))
     assert said.endswith(f"virsh domiftune db {MAC} --live --outbound 1000")
     assert not list(lost_limit_warnings({"vnet1"}, vms))
     vms = facts("<bandwidth><inbound average='1000'/></bandwidth>", {"vnet0": TapSpec(LINK, "virbr0")})
@@ -189,7 +189,7 @@ def test_a_plan_names_a_domain_that_was_renamed() -> None:
     renamed = Domain("u", "db01", "u-1", "running", True, (DomainInterface(MAC, "bridge", "vnet0"),))
     empty = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), (), {})
     vms = vm_facts(ObservedDomains((renamed,)), ObservedNetlink(NetlinkState(), {}, {}, {}), empty)
-    (warning,) = vm_protection_warnings(topology(), vms)
+    (warning,) = map(str, vm_protection_warnings(topology(), vms))
     assert warning.startswith(
         "nodes/db: there is no domain 'db' yet, but domain 'db01' has the declared MAC address"
     )

@@ -53,7 +53,7 @@ def node(name, **interface):
 
 
 def warnings_of(request, stored):
-    return prepare(request, basis_of("shop", stored)).warnings
+    return tuple(map(str, prepare(request, basis_of("shop", stored)).warnings))
 
 
 @pytest.fixture

@@ -80,7 +80,7 @@ class Hosts:
         self.sync()
 
     def warnings(self, request):
-        return prepare(request, self.db.basis(request.name)).warnings
+        return tuple(map(str, prepare(request, self.db.basis(request.name)).warnings))
 
 
 @pytest.fixture

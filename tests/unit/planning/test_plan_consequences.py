@@ -108,7 +108,7 @@ def test_a_vm_without_dhcp_must_be_configured() -> None:
 
 def test_a_joined_vm_that_finds_no_free_address_loses_its_network() -> None:
     old, new = with_vm(("10.1.0.", "10.7.0."), ("libvirt: true", "libvirt: true, range: 10.7.0.11-10.7.0.12"))
-    (warning,) = disconnected_vm_warnings(old, new.topology, new.refused_nics)
+    (warning,) = map(str, disconnected_vm_warnings(old, new.topology, new.refused_nics))
     assert warning.startswith("nodes/vm1: ") and "will be disconnected from a network" in warning
 
 
@@ -129,5 +129,5 @@ def test_an_interface_that_is_renamed_without_its_acl_loses_its_default_deny() -
     renamed = ("db1", "db2")
     assert list(default_deny_warnings(stored(SHOP).declared, edited(renamed).declared)) == []
     opened = edited(renamed, (", acls: postgres", ""))
-    (warning,) = default_deny_warnings(stored(SHOP).declared, opened.declared)
+    (warning,) = map(str, default_deny_warnings(stored(SHOP).declared, opened.declared))
     assert warning.startswith("no inbound rule remains for db2:eth0")

@@ -9,6 +9,7 @@ import json
 from itertools import islice
 from typing import Any
 
+from anyio.to_thread import run_sync
 from fastapi import Request, Response
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
@@ -27,6 +28,9 @@ from vswitchctl.api.roles import Call
 from vswitchctl.api.route_inputs import Place
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.compiler.gc_pause import without_collecting
+
+MAX_BYTES_ON_EVENT_LOOP = 64 * 1024
+"""A larger body is checked in a thread, so that it does not delay other requests."""
 
 UNEXPECTED_BODY = {"loc": ("body",), "type": "unexpected_body", "msg": "this route takes no body"}
 
@@ -56,7 +60,10 @@ class RefuseUnknownNames:
             except ClientDisconnect:
                 return
             else:
-                responder = _check_body(call, request, body)
+                if len(body) > MAX_BYTES_ON_EVENT_LOOP:
+                    responder = await run_sync(_check_body, call, request, body)
+                else:
+                    responder = _check_body(call, request, body)
                 receive = replay_body(body, receive)
         await (responder or self._app)(scope, receive, send)
 
@@ -79,6 +86,8 @@ def _check_body(call: Call, request: Request, body: bytes) -> Response | None:
         data = json.loads(body)
     except (ValueError, RecursionError):
         data = body  # A route that takes a body reports the syntax error itself.
+    else:
+        request.state.decoded = data  # The parser of a topology reuses it.
     errors = _errors_at(list(islice(call.inputs.unknown_fields(data), MAX_UNKNOWN_NAMES)))
     if not errors and not takes_body and data not in (None, {}):
         errors = [UNEXPECTED_BODY]

@@ -17,6 +17,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanBodyDep, PlanRequest
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.plan_tokens import with_token_warnings
+from vswitchctl.api.request_findings import with_findings
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
 from vswitchctl.api.topology_validation import document_request, known, validation
@@ -102,13 +103,12 @@ def plan(
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
     change = PlanRequest(lambda: host.planner.propose(asked), flows, impact)
     view = planned(request, hosts, own=plan_locally, body=document, change=change)
-    findings = tuple(map(str, getattr(request.state, "warnings", ())))
     if not caller_of(request).host:
         view = with_token_warnings(view, tokens, stored, document.topology.tenants)
     # An exact document restores a generation on purpose, and another host needs only the changes of this one.
     if not (document.exact or caller_of(request).host):
         view = host.files.with_undone(view, document.topology, is_yaml=hasattr(request.state, "file"))
-    return view.model_copy(update={"findings": findings}) if findings else view
+    return with_findings(view, request, document.topology)
 
 
 @router.post("/{name}:plan-destroy", operation_id="plan_destroy")

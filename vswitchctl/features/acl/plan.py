@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.similar_names import list_some
 
@@ -21,26 +22,32 @@ def _audited_names(topology: Topology) -> set[str]:
     return names
 
 
-def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     audited = _audited_names(topology)
     if audited:
-        yield f"the ACLs of {list_some(sorted(audited))} are in audit mode, and do not block any traffic"
+        yield WarningView(
+            code="audit-mode",
+            message=f"the ACLs of {list_some(sorted(audited))} are in audit mode, and do not block any "
+            "traffic",
+        )
     if stored is None:
         return
     audited_before = _audited_names(stored.declared)
     removed_hosts = stored.hosts - set(topology.hosts or [stored.home])
     continued = audited & audited_before
     if removed_hosts and continued:
-        yield (
-            f"the audit records of {list_some(sorted(continued))} lose the traffic that was recorded on "
-            f"{list_some(sorted(removed_hosts))}, which the file no longer lists. Save the output of "
-            "'vswitchctl acl suggest' before you apply the file"
+        yield WarningView(
+            code="audit-record-lost",
+            message=f"the audit records of {list_some(sorted(continued))} lose the traffic that was "
+            f"recorded on {list_some(sorted(removed_hosts))}, which the file no longer lists",
+            remedy="Save the output of 'vswitchctl acl suggest' before you apply the file",
         )
     ended = audited_before - audited
     if ended:
-        yield (
-            f"audit mode ends for {list_some(sorted(ended))}. The record is deleted, and open connections "
-            "that the ACLs deny are blocked"
+        yield WarningView(
+            code="audit-ends",
+            message=f"audit mode ends for {list_some(sorted(ended))}. The record is deleted, and open "
+            "connections that the ACLs deny are blocked",
         )
 
 

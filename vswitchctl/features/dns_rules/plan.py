@@ -7,17 +7,22 @@ from collections.abc import Iterator
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import PlanHooks
 
 
-def warn_about_refused_names(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def warn_about_refused_names(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     if stored is None:
         return
     for name, network in topology.networks.items():
         former = stored.topology.networks.get(name)
         if former and former.dhcp and network.dhcp and former.dhcp.forward != network.dhcp.forward:
             effect = "refuse every" if network.dhcp.forward == "listed" else "again resolve every"
-            yield f"{Section.NETWORKS.id(name)}: the DNS service will {effect} outside name without a rule"
+            yield WarningView(
+                code="dns-forwarding-changes",
+                entity=Section.NETWORKS.id(name),
+                message=f"the DNS service will {effect} outside name without a rule",
+            )
 
 
 HOOKS = PlanHooks(change_warnings=warn_about_refused_names)

@@ -9,6 +9,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires
@@ -22,7 +23,7 @@ Release 0.1.0 has this feature only in some builds.
 _RELEASE = ".".join(map(str, FIRST_RELEASE_WITH_LANS))
 
 
-def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[str]:
+def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[WarningView]:
     """Warn if a change puts previously separate uplinks ('lan: separate') on the same LAN.
 
     `known` is the topology before the change, or None if the topology is new.
@@ -35,11 +36,13 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
         counts = Counter(lans[name] for name in separate_uplinks & lans.keys())
         joined = sorted(name for name in separate_uplinks & lans.keys() if counts[lans[name]] > 1)
         if joined:
-            yield (
-                f"networks/{network}: vswitchctl will now assume that these uplinks are on the same "
-                f"physical LAN: {', '.join(joined)}. Traffic between hosts will cross that LAN; upgrade "
-                "vswitchctl on all hosts first. If an uplink is not on that LAN, write 'lan: "
-                f"{SEPARATE}' on the uplink"
+            yield WarningView(
+                code="lan-shared",
+                entity=f"networks/{network}",
+                message="vswitchctl will now assume that these uplinks are on the same physical LAN: "
+                f"{', '.join(joined)}. Traffic between hosts will cross that LAN",
+                remedy="upgrade vswitchctl on all hosts first. If an uplink is not on that LAN, write "
+                f"'lan: {SEPARATE}' on the uplink",
             )
 
 

@@ -9,6 +9,7 @@ from vswitchctl.features.libvirt_networks.network_state import find_obstacle, ne
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.model.views.plan import ChangeView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Wanted
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
@@ -23,16 +24,20 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
     defined = {network.uuid: network for network in domains.networks}
     reachable_uris = [uri for uri in plan.libvirt_uris if uri not in domains.silent]
     changes = list[ChangeView]()
-    warnings = list[str]()
+    warnings = list[WarningView]()
     for owner, network in list_desired_libvirt_networks(plan.host, plan.stored).items():
         was_tried = attempt.covers(network.uuid, Wanted(network, owner))
         problem = attempt.problems.get(network.uuid) if was_tried else None
         is_outdated = any(needs_definition(network, uri, domains) for uri in reachable_uris)
         obstacle = find_obstacle(network, plan.libvirt_uris, domains)
         if obstacle:
-            warnings.append(f"{owner.entity}: {obstacle}")
+            warnings.append(
+                WarningView(code="libvirt-network-blocked", entity=owner.entity, message=obstacle)
+            )
         elif is_outdated and problem is not None and problem.status != "waiting":
-            warnings.append(f"{owner.entity}: {problem.reason}")
+            warnings.append(
+                WarningView(code="libvirt-network-failed", entity=owner.entity, message=problem.reason)
+            )
         elif is_outdated:
             change = ChangeView(
                 action="change" if network.uuid in defined else "add",

@@ -9,6 +9,7 @@ from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Namespace, Topology, Vm
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import (
@@ -23,7 +24,7 @@ def _can_migrate(topology: Topology, end: str) -> bool:
     return isinstance(node, Vm) or (isinstance(node, Namespace) and node.movable)
 
 
-def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iterator[str]:
+def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iterator[WarningView]:
     movable = {
         source.mirror.to
         for source in sources
@@ -35,22 +36,30 @@ def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iter
             connected = set(map(placement(topology).get, (sensor.bridge, *sensor.next_hops)))
             hosts = [host for host in topology.hosts if host not in connected]
             if hosts:
-                yield (
-                    f"a mirror to '{end}' stops if its source or its sensor migrates to one of these hosts: "
-                    f"{', '.join(hosts)}; {ADD_TUNNEL}"
+                yield WarningView(
+                    code="mirror-cannot-follow",
+                    message=f"a mirror to '{end}' stops if its source or its sensor migrates to one of "
+                    f"these hosts: {', '.join(hosts)}",
+                    remedy=ADD_TUNNEL,
                 )
 
 
-def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     """Yield the warnings about mirrors. Mirrors between tenants appear in every plan, even if unchanged."""
     for (tenant, sensor_tenant), crossing in group_cross_tenant_mirrors(topology).items():
         for source in crossing:
-            yield f"tenant '{sensor_tenant}' can read traffic of tenant '{tenant}': {source.summary}"
+            yield WarningView(
+                code="mirror-between-tenants",
+                message=f"tenant '{sensor_tenant}' can read traffic of tenant '{tenant}': {source.summary}",
+            )
     sources = list_declared_mirrors(topology)
     mirrored = {source.name for source in sources}
     for source in list_declared_mirrors(stored.declared) if stored else ():
         if source.name not in mirrored:
-            yield f"sensor '{source.mirror.to}' will no longer receive the traffic of {source.label}"
+            yield WarningView(
+                code="mirror-ends",
+                message=f"sensor '{source.mirror.to}' will no longer receive the traffic of {source.label}",
+            )
     yield from _warn_of_migrations(topology, sources)
 
 

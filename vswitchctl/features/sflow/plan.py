@@ -12,6 +12,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.sflow import FOREIGN_SFLOW
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 from vswitchctl.topology.queries.sflow import find_collecting_endpoints
@@ -32,30 +33,37 @@ def refuse_foreign_sflow(check: HostCheck) -> None:
             raise foreign_sflow_error(name)
 
 
-def warn_of_samples(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def warn_of_samples(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     """Yield warnings if the sFlow settings change, or if they now apply to more networks or encryption."""
     sflow = topology.sflow
     known = set() if stored is None else set(find_collecting_endpoints(stored.topology))
     for end, tenant in find_collecting_endpoints(topology):
         if (end, tenant) not in known and len(topology.tenants) > 1:
-            yield (
-                f"sflow: interface {end} has the address of a collector, so tenant '{tenant}' can read "
-                "samples of the packets of all other tenants"
+            yield WarningView(
+                code="sflow-between-tenants",
+                entity="sflow",
+                message=f"interface {end} has the address of a collector, so tenant '{tenant}' can read "
+                "samples of the packets of all other tenants",
             )
     if sflow is None or (stored is not None and not _discloses_more(topology, stored.topology)):
         return
     is_local = all(parse_collector(text).address.is_loopback for text in sflow.collectors)
     effect = "go unencrypted to a local UDP port" if is_local else "leave the host unencrypted"
     despite = ", although the tunnels are encrypted" if encrypted_overlays(topology) else ""
-    yield (
-        f"sflow: packet headers of all networks {effect}{despite}. Each host sends the first {sflow.header} "
-        f"bytes of 1 in {sflow.sampling} packets to {', '.join(sflow.collectors)}. These bytes can include "
-        "payload"
+    yield WarningView(
+        code="sflow-unencrypted",
+        entity="sflow",
+        message=f"packet headers of all networks {effect}{despite}. Each host sends the first "
+        f"{sflow.header} bytes of 1 in {sflow.sampling} packets to {', '.join(sflow.collectors)}. "
+        "These bytes can include payload",
     )
     if sflow.sampling < MIN_QUIET_SAMPLING:
-        yield (
-            f"sflow: 'sampling: {sflow.sampling}' can slow down a busy host, because ovs-vswitchd processes "
-            f"every sample; use {MIN_QUIET_SAMPLING} or more in production"
+        yield WarningView(
+            code="sflow-load",
+            entity="sflow",
+            message=f"'sampling: {sflow.sampling}' can slow down a busy host, because ovs-vswitchd "
+            "processes every sample",
+            remedy=f"use {MIN_QUIET_SAMPLING} or more in production",
         )
 
 
@@ -67,14 +75,14 @@ def _discloses_more(new: Topology, old: Topology) -> bool:
     )
 
 
-def warn_of_missing_routes(plan: HostPlan) -> Iterator[str]:
+def warn_of_missing_routes(plan: HostPlan) -> Iterator[WarningView]:
     """Yield a warning if this host has a bridge of the topology, but no route to a collector."""
     topology = plan.stored.topology
     bridges = plan.desired.ovs.bridges.values()
     if topology.sflow and any(bridge.sflow and bridge.owner.topology == topology.name for bridge in bridges):
         missing = [text for text in topology.sflow.collectors if not find_source_address(text)]
         if missing:
-            yield f"sflow: {describe_missing_routes(missing)}"
+            yield WarningView(code="sflow-no-route", entity="sflow", message=describe_missing_routes(missing))
 
 
 HOOKS = PlanHooks(

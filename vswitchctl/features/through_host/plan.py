@@ -14,6 +14,7 @@ from vswitchctl.model.document.placement import tunnel_ends
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
@@ -102,40 +103,46 @@ def _remedy(found: Exit, prefix: AnyNetwork) -> str:
     return "use an additional address from your provider, or forward ports without the key 'address'"
 
 
-def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     if stored is None:
         return
     former = {found.router: found.host or stored.home for found in find_exits(stored.topology)}
     for found in find_exits(topology):
         if found.host and former.get(found.router, found.host) != found.host:
-            yield (
-                f"{Section.ROUTERS.id(found.router)}: the exit moves from host '{former[found.router]}' to "
-                f"host '{found.host}'. Open connections to the outside end, and the port forwards move to "
-                "the address of the new host"
+            yield WarningView(
+                code="exit-moves",
+                entity=Section.ROUTERS.id(found.router),
+                message=f"the exit moves from host '{former[found.router]}' to host '{found.host}'. Open "
+                "connections to the outside end, and the port forwards move to the address of "
+                "the new host",
             )
 
 
-def warn_about_host(plan: HostPlan) -> Iterator[str]:
+def warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
     for found in exits_on(plan.stored, plan.host):
         for version in (transit.subnet.version for transit in found.transits):
             way = find_way_out(ip_address(INTERNET[version]))
             if not way.devices:
-                yield (
-                    f"{Section.ROUTERS.id(found.router)}: the host has no IPv{version} default route, so the "
-                    f"router does not reach the outside over IPv{version}"
+                yield WarningView(
+                    code="no-default-route",
+                    entity=Section.ROUTERS.id(found.router),
+                    message=f"the host has no IPv{version} default route, so the router does not reach "
+                    f"the outside over IPv{version}",
                 )
             elif version == 4:
                 yield from _describe_hidden_lans(plan.stored.topology, found, way)
 
 
-def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Iterator[str]:
+def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Iterator[WarningView]:
     for name in topology.routers[found.router].networks:
         for subnet in routed_subnets(topology.networks[name]):
             hidden = sorted(str(address) for address in way.addresses if address in subnet)
             if hidden:
-                yield (
-                    f"{Section.NETWORKS.id(name)}: the subnet {subnet} contains the host's address "
-                    f"{hidden[0]}, so the endpoints of router '{found.router}' cannot reach the host's LAN"
+                yield WarningView(
+                    code="host-lan-hidden",
+                    entity=Section.NETWORKS.id(name),
+                    message=f"the subnet {subnet} contains the host's address {hidden[0]}, so the "
+                    f"endpoints of router '{found.router}' cannot reach the host's LAN",
                 )
 
 

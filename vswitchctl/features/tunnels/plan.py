@@ -16,6 +16,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.model.views.plan import ChangeView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Wanted
 from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, encrypted_overlays, find_encrypted_mesh
@@ -38,16 +39,24 @@ def refuse_on_host(check: HostCheck) -> None:
         raise Conflict(f"host '{host}' cannot encrypt its tunnels: {error.message}", error.remedy) from error
 
 
-def warn_of_changed_encryption(topology: Topology, stored: Stored | None) -> Iterator[str]:
+def warn_of_changed_encryption(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     """Yield a warning if the change turns encryption on or off."""
     if stored is None:
         return
     before = encrypted_overlays(stored.topology)
     after = encrypted_overlays(topology)
     if before and not after:
-        yield f"nodes/{before[0]}: the traffic between the hosts will no longer be encrypted"
+        yield WarningView(
+            code="encryption-ends",
+            entity=f"nodes/{before[0]}",
+            message="the traffic between the hosts will no longer be encrypted",
+        )
     elif after and not before and after[0] in stored.topology.nodes:
-        yield f"nodes/{after[0]}: each tunnel is interrupted until both of its hosts have set up WireGuard"
+        yield WarningView(
+            code="encryption-begins",
+            entity=f"nodes/{after[0]}",
+            message="each tunnel is interrupted until both of its hosts have set up WireGuard",
+        )
 
 
 def plan_device(plan: HostPlan) -> ResourcePlan:
@@ -59,7 +68,10 @@ def plan_device(plan: HostPlan) -> ResourcePlan:
         return ResourcePlan()
     if attempt.covers(owner.topology, Wanted(mesh, owner)):
         problem = attempt.problems.get(owner.topology)
-        return ResourcePlan(warnings=[f"{owner.entity}: {problem.reason}"] if problem else [])
+        if problem is None:
+            return ResourcePlan()
+        warning = WarningView(code="wireguard-failed", entity=owner.entity, message=problem.reason)
+        return ResourcePlan(warnings=[warning])
     change = ChangeView(
         action="change",
         kind="wireguard",

@@ -7,6 +7,7 @@ from typing import Any, Literal
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
+from vswitchctl.model.views.warnings import WithWarnings
 
 AuditKind = Literal["connection", "stateless", "invalid", "non-ip"]
 
@@ -52,7 +53,7 @@ class SuggestedRuleView(View):
     overrides: str = Field("", description="The specific deny or reject rule that the new rule overrides.")
 
 
-class AclAuditView(AuditRecordView):
+class AclAuditView(AuditRecordView, WithWarnings):
     """The record of an audited interface on all hosts, with the rules that would allow the traffic."""
 
     portgroup: str = Field("", description="The port group that enables audit mode, as NETWORK/NAME.")
@@ -60,7 +61,6 @@ class AclAuditView(AuditRecordView):
     limit: int = Field(description="The maximum number of entries that one host records for the interface.")
     missing_hosts: dict[str, str] = Field(description="The hosts whose records are missing, with the reason.")
     suggestions: tuple[SuggestedRuleView, ...]
-    warnings: tuple[str, ...]
     text: str = Field(description="The complete changed ACLs as YAML. Empty if there are no suggestions.")
 
 

@@ -6,7 +6,8 @@ from typing import Final, Literal
 
 from pydantic import ConfigDict, Field
 
-from vswitchctl.model.views.common import RequestBody, View
+from vswitchctl.model.views.common import RequestBody
+from vswitchctl.model.views.warnings import WithWarnings
 
 MAX_SNAPLEN: Final = 262_144
 """The default snapshot length of tcpdump(8), which is also the maximum for Ethernet."""
@@ -42,8 +43,11 @@ class CaptureStop(RequestBody):
     id: str = Field(description="The field `id` of the capture's updates.")
 
 
-class CaptureUpdate(View):
-    """The packets and messages that a capture has collected since its previous update."""
+class CaptureUpdate(WithWarnings):
+    """The packets and messages that a capture has collected since its previous update.
+
+    The warnings are new reasons why packets may be missing.
+    """
 
     id: str = Field(description="The secret with which you can stop the capture.")
     endpoint: str = Field(description="The captured interface, as TOPOLOGY/NODE:INTERFACE.")
@@ -56,6 +60,5 @@ class CaptureUpdate(View):
         0, description="The total number of packets that the capture lost. Only the last update counts all."
     )
     notes: tuple[str, ...] = Field((), description="New events that have not caused a loss of packets.")
-    warnings: tuple[str, ...] = Field((), description="New reasons why packets may be missing.")
     done: bool = Field(False, description="Whether this update is the last one.")
     error: str = Field("", description="The reason why the capture ended early, if it did.")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Final, Literal, Self
+from typing import Any, Final, Literal, Self
 
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
+from vswitchctl.model.views.interruptions import InterruptionView, merge_interruptions
+from vswitchctl.model.views.warnings import WithWarnings, merge_warnings
 
 OUTSIDE: Final = "outside"
 
@@ -379,7 +381,7 @@ class UndoneGeneration(View):
     summary: str = Field(description="A one-line summary of the change.")
 
 
-class PlanView(View):
+class PlanView(WithWarnings):
     """A preview of the changes that applying a topology would make.
 
     `declared` lists the edits to the topology, such as a new ACL rule. `changes` lists the resulting changes
@@ -395,7 +397,9 @@ class PlanView(View):
     )
     changes: tuple[ChangeView, ...]
     flows: tuple[FlowCount, ...] = ()
-    warnings: tuple[str, ...] = ()
+    interruptions: tuple[InterruptionView, ...] = Field(
+        (), description="The traffic that the change stops or pauses, including open connections."
+    )
     foreign: tuple[str, ...] = Field(
         (),
         description=(
@@ -461,7 +465,7 @@ class PlanView(View):
             update={
                 "changes": tuple(change.model_copy(update={"host": host}) for change in self.changes),
                 "flows": tuple(count.model_copy(update={"host": host}) for count in self.flows),
-                "warnings": tuple(f"{host}: {text}" for text in self.warnings),
+                "warning_details": tuple(warning.located(host) for warning in self.warning_details),
                 "foreign": tuple(f"{host}: {text}" for text in self.foreign),
                 "impact": self.impact and self.impact.located(host),
             }
@@ -469,12 +473,14 @@ class PlanView(View):
 
     def beside(self, *others: PlanView) -> Self:
         """Return a copy of this plan that also contains the changes from the plans of other hosts."""
-        update: dict[str, object] = {}
-        for name in ("changes", "flows", "warnings", "foreign"):
+        update: dict[str, Any] = {}
+        for name in ("changes", "flows", "warning_details", "interruptions", "foreign"):
             entries = list(getattr(self, name))
             for view in others:
                 entries += getattr(view, name)
             update[name] = tuple(entries)
+        update["warning_details"] = merge_warnings(update["warning_details"])
+        update["interruptions"] = merge_interruptions(update["interruptions"])
         impacts = [view.impact for view in others if view.impact is not None]
         update["impact"] = self.impact and self.impact.beside(*impacts)
         return self.model_copy(update=update)

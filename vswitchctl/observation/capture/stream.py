@@ -11,6 +11,7 @@ from typing import Final
 from vswitchctl.drivers.tcpdump.pcap import build_file_header
 from vswitchctl.drivers.tcpdump.process import MIN_RING_PACKETS
 from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate
+from vswitchctl.model.views.warnings import WarningView
 
 MAX_BUFFER_BYTES: Final = 8 << 20
 """While this many bytes wait for the client, further packets are dropped and counted."""
@@ -39,7 +40,7 @@ class CaptureStream:
         self._changed = threading.Condition()
         self._pcap = bytearray(build_file_header(request.snaplen))
         self._notes: list[str] = []
-        self._warnings: list[str] = []
+        self._warnings: list[WarningView] = []
         self._muted_until: dict[str, float] = {}
         self._error = ""
         self._is_done = False
@@ -85,7 +86,7 @@ class CaptureStream:
         with self._changed:
             self._muted_until = {text: end for text, end in self._muted_until.items() if end > now}
             if message not in self._muted_until:
-                self._warnings.append(message)
+                self._warnings.append(WarningView(code="packets-missing", message=message))
             self._muted_until[message] = now + REPEAT_INTERVAL
             self.is_complete = False
             self._changed.notify_all()
@@ -117,7 +118,7 @@ class CaptureStream:
                 packets=self.packets,
                 dropped=self.dropped,
                 notes=tuple(self._notes),
-                warnings=tuple(self._warnings),
+                warning_details=tuple(self._warnings),
                 done=self._is_done,
                 error=self._error,
             )

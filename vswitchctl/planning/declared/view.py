@@ -30,7 +30,7 @@ def with_declared_plan(view: PlanView, old: Stored | None, new: Stored) -> PlanV
         update={
             "declared": declared,
             "impact": view.impact and with_traffic(view.impact, summary, old, new),
-            "warnings": (*opened, *view.warnings),
+            "warning_details": (*opened, *view.warning_details),
         }
     )
 

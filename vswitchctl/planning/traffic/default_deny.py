@@ -8,12 +8,13 @@ from collections.abc import Iterator, Mapping
 from vswitchctl.model.derived import derived
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Interface, PortGroup, Topology
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.similar_names import list_some
 
 _DIRECTION_WORDS = {"in": "inbound", "out": "outbound"}
 
 
-def default_deny_warnings(old: Topology, new: Topology) -> Iterator[str]:
+def default_deny_warnings(old: Topology, new: Topology) -> Iterator[WarningView]:
     """Yield a warning for each direction. Audit mode has a warning of its own."""
     before = _list_filtered(old)
     after = _list_filtered(new)
@@ -28,10 +29,11 @@ def default_deny_warnings(old: Topology, new: Topology) -> Iterator[str]:
     for direction, word in _DIRECTION_WORDS.items():
         names = opened[direction]
         if names:
-            yield (
-                f"no {word} rule remains for {list_some(names)}, so the default deny ends and all {word} "
-                f"traffic is allowed. To keep it closed, add the rule "
-                f"{{direction: {direction}, action: deny}}"
+            yield WarningView(
+                code="default-deny-ends",
+                message=f"no {word} rule remains for {list_some(names)}, so the default deny ends and all "
+                f"{word} traffic is allowed",
+                remedy=f"To keep it closed, add the rule {{direction: {direction}, action: deny}}",
             )
 
 

@@ -211,7 +211,7 @@ def test_a_host_without_dnsmasq_says_so_before_an_apply(monkeypatch: pytest.Monk
     topology = load_text(text()).require()
     desired = compile_topology(allocated(topology), Facts(host="hv1"), load_apps())
     monkeypatch.setattr("vswitchctl.drivers.dnsmasq.instance.PROGRAM", "no-such-program")
-    (warning,) = service_warnings("site", desired)
+    (warning,) = map(str, service_warnings("site", desired))
     assert warning.startswith(
         "networks/web: this host cannot serve DHCP and DNS, because dnsmasq is not installed"
     )

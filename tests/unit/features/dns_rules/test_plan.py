@@ -13,7 +13,7 @@ NODES = "nodes: {br0: {kind: bridge}}\n"
 
 def warnings(old, new):
     before, after = (load_text(FILE.replace("MODE", mode) + NODES).require() for mode in (old, new))
-    return list(warn_about_refused_names(after, SimpleNamespace(topology=before)))
+    return list(map(str, warn_about_refused_names(after, SimpleNamespace(topology=before))))
 
 
 def test_only_a_change_is_named():

@@ -31,7 +31,7 @@ from vswitchctl.topology.validate import validate
 
 def test_a_plan_names_uplinks_that_were_apart() -> None:
     before = Stored(site(lan="separate"), 1, {})
-    (said,) = shared_lan_warnings(site(), before)
+    (said,) = map(str, shared_lan_warnings(site(), before))
     assert "on the same physical LAN: up-1, up-2. Traffic between hosts will cross that LAN" in said
     assert "'lan: separate'" in said
     for topology, known in ((site(), None), (site(), Stored(site(), 1, {})), (before.topology, before)):

@@ -111,9 +111,9 @@ def test_a_change_of_one_node_cannot_break_a_mirror() -> None:
 
 def test_a_plan_warns_of_hosts_without_a_path_and_of_a_removed_mirror() -> None:
     mirrored, plain = load_text(SITE).require(), load_text(SITE.replace(f", {MIRROR}", "")).require()
-    _, migration = warn_of_mirrors(mirrored, None)
+    _, migration = map(str, warn_of_mirrors(mirrored, None))
     assert "migrates to one of these hosts: hv3;" in migration
-    (removal,) = warn_of_mirrors(plain, allocated(mirrored))
+    (removal,) = map(str, warn_of_mirrors(plain, allocated(mirrored)))
     assert removal == "sensor 'ids:eth0' will no longer receive the traffic of interface 'web1:eth0'"
     assert not list(warn_of_mirrors(load_text(documented_topology("monitored")).require(), None))
 

@@ -49,7 +49,7 @@ def test_a_wrong_value_is_refused_with_its_line(keys: str, message: str) -> None
 
 def test_a_plan_warns_whenever_a_change_discloses_more() -> None:
     def warnings(new: Topology, old: Topology) -> str:
-        return "\n".join(warn_of_samples(new, Stored(old, 1, {})))
+        return "\n".join(map(str, warn_of_samples(new, Stored(old, 1, {}))))
 
     plain = Topology(name="site")
     assert "leave the host unencrypted" in warnings(sampled(), plain)

@@ -111,7 +111,7 @@ def test_the_plan_names_a_new_exit_host():
     )
     stored = SimpleNamespace(topology=first, home="hv1")
     assert list(warn_about_new_exit_hosts(first, stored)) == []
-    (warning,) = warn_about_new_exit_hosts(second, stored)
+    (warning,) = map(str, warn_about_new_exit_hosts(second, stored))
     assert "the exit moves from host 'hv1' to host 'hv2'" in warning
 
 

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.features.acl.audit.missing_rules import Place, Service
 from vswitchctl.model.document.acl import PORT_PROTOCOLS
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.similar_names import list_some
 
 Needs = Mapping[tuple[Place, Service], Counter[str]]
@@ -33,7 +34,7 @@ class CoveredNeeds(NamedTuple):
     """The needs with port ranges in place of changing ports, and the warnings about those ports."""
 
     needs: Needs
-    warnings: tuple[str, ...]
+    warnings: tuple[WarningView, ...]
 
 
 def cover_changing_ports(needs: Needs) -> CoveredNeeds:
@@ -66,14 +67,22 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
     warnings = []
     if widened:
         warnings.append(
-            f"The port of this traffic changes with each use: {list_some(sorted(widened))}. The suggested "
-            f"rules therefore allow the ports {EPHEMERAL_PORTS}. Narrow the range if you know which ports "
-            "the application uses, and omit it if the traffic was a port scan."
+            WarningView(
+                code="ports-widened",
+                message=f"The port of this traffic changes with each use: {list_some(sorted(widened))}. The "
+                f"suggested rules therefore allow the ports {EPHEMERAL_PORTS}",
+                remedy="Narrow the range if you know which ports the application uses, and omit it if the "
+                "traffic was a port scan.",
+            )
         )
     if uncovered:
         warnings.append(
-            f"This traffic used some high ports only once: {list_some(sorted(uncovered))}. If its port "
-            "changes with each use, the suggested rules will not allow the next use. In that case, replace "
-            "these ports with the application's port range."
+            WarningView(
+                code="ports-uncovered",
+                message="This traffic used some high ports only once: "
+                f"{list_some(sorted(uncovered))}. If its "
+                "port changes with each use, the suggested rules will not allow the next use",
+                remedy="In that case, replace these ports with the application's port range.",
+            )
         )
     return CoveredNeeds({need: counts for need, counts in covered.items() if counts}, tuple(warnings))

@@ -17,6 +17,7 @@ from vswitchctl.model.document.acl import MAX_RULES, PORT_PROTOCOLS, Peer
 from vswitchctl.model.state.dns_rules import ClosedAddresses
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, AuditRecordView, SuggestedRuleView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pipeline.audit_key import MAX_ENTRIES
 from vswitchctl.topology.queries.dns_names import closed_subnets, resolves_names
 from vswitchctl.topology.queries.routing import router_of
@@ -59,7 +60,7 @@ def suggest_rules(
         limit=MAX_ENTRIES,
         missing_hosts=dict(missing_hosts),
         suggestions=tuple(suggestions),
-        warnings=(
+        warning_details=(
             *_record_warnings(record, missing_hosts, without_rule),
             *covered.warnings,
             *_rule_warnings(topology, end, suggestions),
@@ -180,36 +181,62 @@ def _acl_lines(topology: Topology, suggestions: Sequence[SuggestedRuleView]) -> 
 
 def _record_warnings(
     record: AuditRecordView, missing_hosts: Mapping[str, str], without_rule: Sequence[AuditEntryView]
-) -> Iterator[str]:
+) -> Iterator[WarningView]:
     if record.full:
-        yield (
-            f"The record is full ({MAX_ENTRIES} entries), so further peers and ports are not recorded. Apply "
-            "the rules that you want, clear the record, and stay in audit mode."
+        yield WarningView(
+            code="record-full",
+            message=f"The record is full ({MAX_ENTRIES} entries), so further peers and ports are not "
+            "recorded",
+            remedy="Apply the rules that you want, clear the record, and stay in audit mode.",
         )
     for host, reason in sorted(missing_hosts.items()):
-        yield f"The record lacks the traffic on host '{host}': {reason}."
+        yield WarningView(
+            code="record-incomplete", message=f"The record lacks the traffic on host '{host}': {reason}."
+        )
     ethertypes = sorted({entry.protocol for entry in without_rule if entry.kind == "non-ip"})
     if ethertypes:
-        yield f"Rules allow only IP traffic, so these Ethertypes will be dropped: {list_some(ethertypes)}."
+        yield WarningView(
+            code="non-ip-dropped",
+            message="Rules allow only IP traffic, so these Ethertypes will be dropped: "
+            f"{list_some(ethertypes)}.",
+        )
     peers = sorted({entry.peer for entry in without_rule if entry.kind == "invalid"})
     if peers:
-        yield (
-            f"Some packets to or from {list_some(peers)} belong to no connection, and will be dropped. If "
-            "the other direction of this traffic takes a different path, write stateless rules for it."
+        yield WarningView(
+            code="invalid-dropped",
+            message=f"Some packets to or from {list_some(peers)} belong to no connection, and will be "
+            "dropped",
+            remedy="If the other direction of this traffic takes a different path, write stateless "
+            "rules for it.",
         )
 
 
-def _rule_warnings(topology: Topology, end: str, suggestions: Sequence[SuggestedRuleView]) -> Iterator[str]:
+def _rule_warnings(
+    topology: Topology, end: str, suggestions: Sequence[SuggestedRuleView]
+) -> Iterator[WarningView]:
     for overridden in dict.fromkeys(new.overrides for new in suggestions if new.overrides):
-        yield f"A suggested rule overrides {overridden}. Omit the new rule if that traffic must be blocked."
+        yield WarningView(
+            code="rule-overridden",
+            message=f"A suggested rule overrides {overridden}",
+            remedy="Omit the new rule if that traffic must be blocked.",
+        )
     if any("stateful" in new.rule for new in suggestions):
-        yield (
-            "A stateless rule precedes all other rules, and a stateless rule for replies opens the ports "
-            f"{CLIENT_PORTS}. Apply the stateless rules in audit mode first, and check the record again."
+        yield WarningView(
+            code="stateless-rules",
+            message="A stateless rule precedes all other rules, and a stateless rule for replies opens "
+            f"the ports {CLIENT_PORTS}",
+            remedy="Apply the stateless rules in audit mode first, and check the record again.",
         )
     for acl, added in Counter(new.acl for new in suggestions).items():
         others = sorted(_acl_users(topology, acl).keys() - {end})
         if others:
-            yield f"The new rules of ACL {acl} will also apply to {list_some(others)}."
+            yield WarningView(
+                code="acl-shared",
+                message=f"The new rules of ACL {acl} will also apply to {list_some(others)}.",
+            )
         if added + len(topology.acls[acl]) > MAX_RULES:
-            yield f"ACL {acl} would exceed the limit of {MAX_RULES} rules. Use --wide to get fewer rules."
+            yield WarningView(
+                code="too-many-rules",
+                message=f"ACL {acl} would exceed the limit of {MAX_RULES} rules",
+                remedy="Use --wide to get fewer rules.",
+            )

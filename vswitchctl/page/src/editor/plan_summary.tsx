@@ -12,15 +12,16 @@ const ACTION_TONES = { add: "ok", change: "warn", remove: "bad" } as const;
 type Traffic = Schemas["TrafficChange"];
 
 export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
-  const { declared, impact } = plan;
+  const { declared, impact, interruptions } = plan;
   const traffic = declared?.traffic ?? declared?.partial_traffic ?? [];
   const notCompared = declared?.not_compared ?? [];
-  const lists = [declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows];
+  const lists = [declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows, interruptions];
   if (!lists.some((list) => list?.length)) {
     return <p>Nothing would change in the network.</p>;
   }
   return (
     <>
+      <Entries name="interruptions" title="Interruptions" entries={interruptions} render={interruptionEntry} />
       <Entries name="traffic" title="Effect on traffic" entries={traffic} render={trafficEntry} />
       {!declared?.traffic && (
         <Notice tone="warn">
@@ -172,6 +173,14 @@ function declaredEntry({ action, kind, name, source, context, fields }: Schemas[
             : (field.new ?? field.old)}
         </div>
       ))}
+    </>
+  );
+}
+
+function interruptionEntry({ kind, message }: Schemas["InterruptionView"]) {
+  return (
+    <>
+      <Badge tone={kind === "unknown" ? "warn" : "bad"}>{kind}</Badge> This change {message}.
     </>
   );
 }

@@ -16,9 +16,6 @@ import { nameGeneration, type Proposal, proposeUndo } from "./proposals";
 const TIMER_MINUTES = [1, 5, 15];
 const DEFAULT_TIMER_MINUTES = 5;
 
-/** The plan warns of a running timer in the terms of the command line. A proposal has its own warning. */
-const TIMER_WARNING = /topology: warning: generation \d+ is not confirmed yet/;
-
 interface Props {
   title: string;
   propose(): Promise<Proposal>;
@@ -117,11 +114,10 @@ export function UndoDialog({
 
 function Details({ proposal, warnings }: { proposal: Proposal; warnings: string[] }) {
   const { plan, before, after } = proposal;
-  // Each host repeats the warnings of the file, without their lines.
-  const hostWarnings = plan.warnings.filter((warning) => {
-    if (TIMER_WARNING.test(warning)) return false;
-    const message = /topology: warning: .*?: (.*)/s.exec(warning)?.[1];
-    return !message || !proposal.warnings.some((listed) => listed.endsWith(message));
+  // A proposal has its own warning of a running timer, and those of a checked text with their lines.
+  const hostWarnings = plan.warnings.filter((_, index) => {
+    const details = plan.warning_details?.[index];
+    return details?.code !== "unconfirmed" && !(details?.in_document && proposal.notes);
   });
   return (
     <>

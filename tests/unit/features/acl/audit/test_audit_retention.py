@@ -71,6 +71,6 @@ def test_a_plan_warns_if_a_host_leaves_during_an_audit(
     hosts: list[str], was_audited: bool, is_audited: bool, warns: bool
 ) -> None:
     stored = Stored(load_tiers("hv1", "hv2", audit=was_audited), 1, {})
-    warnings = " ".join(HOOKS.change_warnings(load_tiers(*hosts, audit=is_audited), stored))
+    warnings = " ".join(map(str, HOOKS.change_warnings(load_tiers(*hosts, audit=is_audited), stored)))
     assert ("lose the traffic" in warnings) == warns
     assert ("db:eth0 lose the traffic that was recorded on hv2," in warnings) == warns

@@ -1,0 +1,31 @@
+"""Report the warnings about the document in a request, which its parser has left in the request's state."""
+
+from __future__ import annotations
+
+from fastapi import Request
+
+from vswitchctl.api.topology_parsing import is_yaml
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.warnings import VALIDATION
+from vswitchctl.topology.validate import validate_submitted
+
+
+def request_findings(request: Request) -> tuple[str, ...]:
+    """Return the warnings about the submitted document, with their line numbers."""
+    return tuple(map(str, getattr(request.state, "warnings", ())))
+
+
+def with_findings(plan: PlanView, request: Request, submitted: Topology) -> PlanView:
+    """Add the findings to a plan, and mark the warnings that the validation of the document also gives."""
+    plan = plan.model_copy(update={"findings": request_findings(request)})
+    if not any(warning.code == VALIDATION for warning in plan.warning_details):
+        return plan
+    findings = request.state.warnings if is_yaml(request) else validate_submitted(submitted)
+    # The keys are not compared, because expanding a short form can change them.
+    known = {(finding.message, finding.remedy) for finding in findings}
+    warnings = tuple(
+        warning.model_copy(update={"in_document": (warning.message, warning.remedy) in known})
+        for warning in plan.warning_details
+    )
+    return plan.model_copy(update={"warning_details": warnings})

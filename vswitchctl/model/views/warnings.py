@@ -1,0 +1,104 @@
+"""The one type of the warnings in plans, restores, audits, captures and the status of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final, Self
+
+from pydantic import Field, computed_field, model_validator
+
+from vswitchctl.model.views.common import View
+
+VALIDATION: Final = "validation"
+"""The code of the warnings that the checks of a topology give."""
+
+SITE_CODES: Final = frozenset({VALIDATION, "assertion", "number-reused", "unconfirmed"})
+"""The codes of the warnings that follow from the database alone, and therefore name no host."""
+
+_VALIDATION_PREFIX: Final = "topology: warning: "
+"""Clients and hosts of release 0.9.0 recognise a warning of the validation by this prefix."""
+
+
+class WarningView(View):
+    """A problem that does not stop a request."""
+
+    code: str = Field(
+        description=(
+            "The kind of the warning, such as 'default-deny-ends'. It is 'unclassified' if the warning comes "
+            "from a host with a release before 0.10.0."
+        )
+    )
+    entity: str = Field(
+        "", description="The object or the key that the warning is about, such as 'nodes/web1', if any."
+    )
+    hosts: tuple[str, ...] = Field((), description="The hosts that gave the warning, if several were asked.")
+    message: str = Field(description="What is wrong, or what will happen.")
+    remedy: str = Field("", description="What you can do about it.")
+    in_document: bool = Field(
+        False, description="True if validating the submitted document alone gives the same warning."
+    )
+
+    def __str__(self) -> str:
+        return f"{', '.join(self.hosts)}: {self.text}" if self.hosts else self.text
+
+    @property
+    def text(self) -> str:
+        """Return the warning as one line, without its hosts."""
+        text = f"{self.entity}: {self.message}" if self.entity else self.message
+        if not self.remedy:
+            return text
+        if self.remedy[0].isupper():
+            return f"{text.removesuffix('.')}. {self.remedy}"
+        return f"{text}; {self.remedy}"
+
+    def located(self, host: str) -> Self:
+        """Return the warning with the host that gave it."""
+        return self if self.code in SITE_CODES else self.model_copy(update={"hosts": (host,)})
+
+
+def merge_warnings(warnings: Iterable[WarningView]) -> tuple[WarningView, ...]:
+    """Merge the warnings that differ only in their hosts.
+
+    The texts are compared, because a host of release 0.9.0 sends nothing else.
+    """
+    merged: dict[str, WarningView] = {}
+    for warning in warnings:
+        first = merged.setdefault(warning.text, warning)
+        if first.hosts and first is not warning:
+            hosts = tuple(sorted({*first.hosts, *warning.hosts}))
+            merged[warning.text] = first.model_copy(update={"hosts": hosts})
+    return tuple(merged.values())
+
+
+def _from_text(text: str) -> WarningView:
+    code = VALIDATION if text.startswith(_VALIDATION_PREFIX) else "unclassified"
+    return WarningView(code=code, message=text.removeprefix(_VALIDATION_PREFIX))
+
+
+class WithWarnings(View):
+    """The base class of the replies that have warnings."""
+
+    warning_details: tuple[WarningView, ...] = Field((), description="The warnings, each listed once.")
+
+    @computed_field(description="Each entry of `warning_details` as one line.")  # type: ignore[prop-decorator]
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        return tuple(
+            f"{_VALIDATION_PREFIX}{warning}" if warning.code == VALIDATION else str(warning)
+            for warning in self.warning_details
+        )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_texts(cls, data: Any) -> Any:
+        """Accept the reply of release 0.9.0, which has only the field `warnings`."""
+        if not isinstance(data, dict) or "warning_details" in data:
+            return data
+        texts = data.get("warnings")
+        if not isinstance(texts, list | tuple):
+            return data
+        return {**data, "warning_details": [_from_text(str(text)) for text in texts]}
+
+    def with_warnings(self, *warnings: WarningView) -> Self:
+        """Return a copy that also has these warnings."""
+        return self.model_copy(update={"warning_details": merge_warnings((*self.warning_details, *warnings))})
