@@ -16,9 +16,9 @@ from vswitchctl.features.routing.compile_routers import (
 )
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
 from vswitchctl.topology.queries.routing import gateway_towards, next_hop_network
 
 

@@ -9,10 +9,10 @@ from ipaddress import ip_address, ip_interface, ip_network
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
-from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
 from vswitchctl.topology.queries.virtual_ips import intersect_with_subnets
 
