@@ -11,6 +11,7 @@ from vswitchctl.model.document.node_index import NodeIndex, index_nodes
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.gateways import Election
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_guard import HostGuard
 from vswitchctl.model.state.intent import Places, Stored
@@ -75,6 +76,7 @@ FAILED_PROBES = Value[frozenset[ProbeKey]]("failed_probes", compare=True)
 LINK_SPEEDS = Value[Mapping[str, int]]("link_speeds", compare=True)
 OVS_VERSION = Value[str]("ovs_version", compare=True)
 HOST_GUARD = Value[HostGuard]("host_guard", compare=True)
+ELECTIONS = Value[Mapping[str, Election]]("elections", compare=True)
 FACT_INPUTS: tuple[Value[Any], ...] = (
     OFPORTS,
     SYSTEM_DATAPATH,
@@ -91,6 +93,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
     LINK_SPEEDS,
     OVS_VERSION,
     HOST_GUARD,
+    ELECTIONS,
 )
 
 

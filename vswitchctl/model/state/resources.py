@@ -15,6 +15,7 @@ from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.dns_rules import NameRules
 from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.gateways import Election
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_guard import HostGuard
 from vswitchctl.model.state.owner import OWNER_PREFIX as OWNER_PREFIX  # noqa: PLC0414
@@ -596,6 +597,7 @@ class Facts:
     - `link_speeds` holds the speed in bit/s of each uplink device that has queues.
     - `ovs_version` is the version of Open vSwitch. It is known only if an uplink has queues.
     - `host_guard` is empty unless a router reaches the outside through this host.
+    - `elections` holds this host's state in the election of each topology's gateways.
     """
 
     ofports: Mapping[PortKey, int] = field(default_factory=dict)
@@ -613,6 +615,7 @@ class Facts:
     link_speeds: Mapping[str, int] = field(default_factory=dict)
     ovs_version: str = ""
     host_guard: HostGuard = field(default_factory=HostGuard)
+    elections: Mapping[str, Election] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

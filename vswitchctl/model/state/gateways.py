@@ -1,0 +1,56 @@
+"""What a host knows about its own part in the election of gateways on physical LANs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+
+class Standing(IntEnum):
+    """How willing a host is to run gateways. The value is part of the ID of its heartbeats."""
+
+    READY = 0
+    CUT_OFF = 1
+    """The host has lost the outside network of a NAT router, or has regained it only recently."""
+    RETURNING = 2
+    """The host has booted recently, or its uplink has not had a carrier for long."""
+    MAINTENANCE = 3
+
+
+@dataclass(frozen=True, slots=True)
+class UplinkElection:
+    """The state of one local uplink in the election.
+
+    - `heartbeat_networks` lists the networks in which the uplink sends its heartbeats.
+    - `unreached` holds a (network, uplink) pair for each live peer that does not count in that network,
+      because the LAN does not carry the network between the two hosts.
+    - `is_pinned` makes the uplink keep its present roles, whatever it hears.
+    - `working` lists the outside networks that have ever worked through this uplink.
+    """
+
+    standing: Standing = Standing.READY
+    heartbeat_networks: frozenset[str] = frozenset()
+    unreached: frozenset[tuple[str, str]] = frozenset()
+    is_pinned: bool = False
+    working: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Election:
+    """The state of this host in the election of one topology's gateways.
+
+    - `active` lists the networks whose gateway this host runs.
+    - `has_older_peers` is true if another host may listen for heartbeats in only one network.
+    """
+
+    uplinks: Mapping[str, UplinkElection] = field(default_factory=dict)
+    active: frozenset[str] = frozenset()
+    has_older_peers: bool = False
+
+    def of(self, uplink: str) -> UplinkElection:
+        """Return the state of an uplink. One that was just renamed has heard nobody yet, and is pinned."""
+        if uplink in self.uplinks:
+            return self.uplinks[uplink]
+        standings = [known.standing for known in self.uplinks.values()]
+        return UplinkElection(max(standings, default=Standing.READY), is_pinned=bool(self.uplinks))
