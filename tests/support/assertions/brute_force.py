@@ -129,6 +129,10 @@ class BruteForce:
         peer = rule.get("from") or rule.get("to") or "any"
         if peer == "any":
             return True
+        if peer == "outside":
+            is_local = remote.text in (LINK_LOCAL, *MULTICAST)
+            is_inside = any(is_in(remote.text, subnet) for subnet in self.inside)
+            return not is_inside and (rule["action"] != "allow" or not is_local)
         names, subnets = self._parts(peer)
         is_named = remote.holder is not None and any(name in remote.holder.names for name in names)
         if remote.text == LINK_LOCAL:

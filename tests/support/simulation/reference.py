@@ -27,6 +27,7 @@ MLD, DISCOVERY = {130, 131, 132, 143}, {133, 134, 135, 136}
 ALONE = {1: {9, 10, 17, 18}, 58: {139, 140}}
 """ICMP that is in no connection."""
 
+LOCAL = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/16", "fe80::/10", "ff00::/8")
 NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132, "icmp": 1, "icmpv6": 58}
 ROUTERS_SAY = (134, 137)
 """Router advertisement and redirect, of ICMPv6."""
@@ -347,7 +348,14 @@ class Reference:
         if rule.ports and not any(_within(packet.b, port) for port in rule.ports):
             return False
         address, mac = (packet.src, packet.src_mac) if direction == "in" else (packet.dst, packet.dst_mac)
+        if rule.peer.outside:
+            return self._is_outside(address) and (rule.action != "allow" or not _inside(address, LOCAL))
         return self._is(rule.peer, address, mac)
+
+    def _is_outside(self, address: str) -> bool:
+        outer = [router.outside for router in self.topology.routers.values()]
+        inner = (network for name, network in self.topology.networks.items() if name not in outer)
+        return not any(_inside(address, network.subnets) for network in inner)
 
     def _is(self, peer: Peer, address: str, mac: str) -> bool:
         if not peer.named:

@@ -35,8 +35,9 @@ def add(
             "--from",
             metavar="PEER",
             help=(
-                "Add an inbound rule for this source: 'any', an IP address, a subnet, or the name of a "
-                "network, group, port group, node, interface or VM. You can state the kind, as in group=web."
+                "Add an inbound rule for this source: 'any', 'outside', an IP address, a subnet, or the name "
+                "of a network, group, port group, node, interface or VM. You can state the kind, as in "
+                "group=web. If an object is named 'outside', write outside=true for the outside."
             ),
         ),
     ] = None,

@@ -16,7 +16,7 @@ from vswitchctl.model.views.vms import VmView
 from vswitchctl.topology.queries.vm_references import parse_reference
 from vswitchctl.topology.similar_names import suggest_name
 
-KINDS: Final = ("network", "group", "portgroup", "interface", "cidr", "dns")
+KINDS: Final = ("network", "group", "portgroup", "interface", "cidr", "dns", "outside")
 
 _ADDRESS: Final = re.compile(r"([0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*(:[0-9A-Fa-f.]*){2,})(/[0-9]+)?")
 
@@ -36,6 +36,10 @@ def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object
         raise UserError(f"'{kind}' is not a kind of peer", f"use one of these kinds: {', '.join(KINDS)}")
     if text == "any":
         return {}
+    if kind == "outside":
+        if name != "true":
+            raise UserError(f"'{text}' is not a peer", "write outside=true")
+        return {"outside": True}
     if kind == "dns":
         return {"dns": name.split(",")}
     if kind == "cidr" or _ADDRESS.fullmatch(text):
@@ -43,9 +47,15 @@ def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object
     reference = parse_reference(name)
     if kind == "interface" and reference is not None and reference.network in topology.networks:
         return {"interface": name}  # A rule may name a VM that does not exist yet.
+    return _find_by_name(client, topology, kind, name)
+
+
+def _find_by_name(client: Client, topology: Topology, kind: str, name: str) -> dict[str, object]:
     known = [peer for peer in _list_peers(client, topology) if kind in ("", peer.kind)]
     named = [peer for peer in known if name in (peer.short_name, peer.full_name)]
     matches = sorted({(peer.kind, peer.full_name) for peer in named})
+    if not matches and not kind and name == "outside":  # An object with this name takes precedence.
+        return {"outside": True}
     if not matches:
         raise NotFound(
             f"topology '{topology.name}' has no {kind or 'network, group, port group or endpoint'} '{name}'",

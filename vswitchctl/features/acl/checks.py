@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import ip_network
+from itertools import product
 
 from vswitchctl.features.acl.audit.checks import check_audit_has_acls
 from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_policy_notes
@@ -20,6 +21,7 @@ from vswitchctl.topology.checks.vm_references import (
 )
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.dns_names import names_by_acl
+from vswitchctl.topology.queries.outside_peer import inside_networks
 from vswitchctl.topology.queries.vm_references import peer_ends, peer_members, tenant_of
 
 PROTOCOLS_WITHOUT_PORT_TRACKING = ("sctp", 132)
@@ -63,6 +65,10 @@ def check_rules(subject: Subject) -> Iterator[Issue]:
     """Check that every ACL rule refers to existing objects and can match a packet."""
     for name, acl in subject.acls.items():
         yield from _check_acl(subject, acl, ("acls", name))
+    for name, acl in subject.acls.items():
+        if any(rule.peer.outside for rule in acl):
+            yield from _check_outside_is_distinct(subject.topology, ("acls", name))
+            break
 
 
 def _check_acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Issue]:
@@ -106,7 +112,7 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
             yield from endpoint_issues(subject, name, (*where, kind))
         elif kind == "portgroup":
             yield from portgroup_issues(subject, name, (*where, kind))
-        elif kind not in ("cidr", "dns"):
+        elif kind not in ("cidr", "dns", "outside"):
             yield from subject.unknown(f"{kind}s", name, (*where, kind))
     family = {"icmp": 4, "icmpv6": 6}.get(str(rule.protocol))
     if rule.peer.network is not None:
@@ -120,6 +126,21 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
             "to different IP versions"
         )
         yield Issue(path, message, "use 'icmp' with IPv4 subnets and 'icmpv6' with IPv6 subnets")
+
+
+def _check_outside_is_distinct(topology: Topology, path: Path) -> Iterator[Issue]:
+    """Warn if a tenant uses the addresses of an outside network, which then do not count as outside."""
+    inside = inside_networks(topology)
+    for outer, inner in product(sorted(topology.networks.keys() - inside), inside):
+        pairs = product(topology.networks[outer].subnets, topology.networks[inner].subnets)
+        if any(ip_network(first).overlaps(ip_network(second)) for first, second in pairs):
+            message = (
+                f"the peer 'outside' does not match the addresses of the outside network '{outer}' that "
+                f"network '{inner}' uses too"
+            )
+            remedy = f"give network '{inner}' another subnet, or name the peer by its addresses"
+            yield Issue(path, message, remedy, "warning")
+            return
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:

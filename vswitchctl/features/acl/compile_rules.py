@@ -10,6 +10,7 @@ from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
 from vswitchctl.model.state.dns_rules import name_number
 from vswitchctl.model.state.intent import NO_PLACES, Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
@@ -25,6 +26,7 @@ from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
 from vswitchctl.runtime.memo import same
 from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
+from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_ends
 
 PROTOCOLS = {
@@ -94,7 +96,7 @@ class AclSets:
         `numbers` gives the IDs and order of the rule sets, and `places` gives the rules' sequence numbers.
         Both must match the current topology. The networks' `tags` may be left out to count flows.
         """
-        layout = topology.name, topology.nodes, topology.networks, tags
+        layout = topology.name, topology.nodes, topology.networks, topology.routers, tags
         layout_changed = not same(self._layout, layout)
         if layout_changed:
             self._layout = layout
@@ -175,9 +177,10 @@ class AclSets:
         group = topology.groups.get(peer.group) if peer.group is not None else None
         cached = self._peers.get((peer, denies))
         if cached is None or cached[0] is not group:
-            link_local = _link_local_terms(topology, peer, self._tags) if denies else ()
-            terms = remove_covered_terms((*peer_terms(topology, peer), *link_local))
-            cached = group, tuple(terms)
+            terms = list(peer_terms(topology, peer, denies=denies))
+            if denies:
+                terms += _link_local_terms(topology, peer, self._tags)
+            cached = group, tuple(remove_covered_terms(terms))
             self._peers[peer, denies] = cached
         return cached[1]
 
@@ -216,7 +219,7 @@ def _compile_rule(
     )
 
 
-def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
+def peer_terms(topology: Topology, peer: Peer, *, denies: bool = False) -> Iterator[AddressTerm]:
     """Yield the addresses of an ACL rule's source or destination. The result may be empty."""
     ((kind, name),) = peer.named.items()
     if kind == "cidr":
@@ -225,10 +228,28 @@ def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
         yield from map(address_term, map(address_range, topology.networks[name].subnets))
     elif kind == "group":
         yield from map(address_term, map(address_range, topology.groups[name].addresses))
+    elif kind == "outside":
+        excluded = [
+            address_term(address_range(text)) for text in subnets_not_outside(topology, denies=denies)
+        ]
+        for version in ADDRESS_BITS:
+            own = [term for term in excluded if term.family == version]
+            yield from _terms_without(AddressTerm(version, 0, 0), own)
     for pattern in peer.dns or ():
         yield AddressTerm(OF_DNS_NAME, name_number(pattern), WHOLE_NUMBER)
     for end in peer_ends(topology, peer):
         yield from _endpoint_terms(topology, end)
+
+
+def _terms_without(whole: AddressTerm, excluded: list[AddressTerm]) -> Iterator[AddressTerm]:
+    """Yield the fewest prefixes that cover `whole` without the excluded prefixes, which all lie in it."""
+    if not excluded:
+        yield whole
+    elif all(term.mask != whole.mask for term in excluded):
+        bit = 1 << (ADDRESS_BITS[whole.family] - whole.mask.bit_count() - 1)
+        for value in (0, bit):
+            half = AddressTerm(whole.family, whole.value | value, whole.mask | bit)
+            yield from _terms_without(half, [term for term in excluded if term.value & bit == value])
 
 
 def _endpoint_terms(topology: Topology, end: str) -> Iterator[AddressTerm]:

@@ -14,7 +14,7 @@ def rule_words(rule: Rule) -> str:
         words.append(f"type {rule.icmp_type}")
     for kind, name in rule.peer.named.items():
         words.append("from" if rule.direction == "in" else "to")
-        if kind not in ("cidr", "dns"):
+        if kind not in ("cidr", "dns", "outside"):
             words.append(kind)
         words.append(name)
     if not rule.stateful:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, create_model, model_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_model, model_validator
 
 from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.declaration import Quantity, key
@@ -76,7 +76,8 @@ def _parse_protocol(value: Any) -> int | str:
 def expand_peer(value: Any) -> Any:
     """Expand the short form of an ACL rule's source or destination to a mapping.
 
-    For example, '10.1.0.0/24' becomes {'cidr': '10.1.0.0/24'}, and 'any' becomes {}.
+    For example, '10.1.0.0/24' becomes {'cidr': '10.1.0.0/24'}, 'outside' becomes {'outside': True}, and
+    'any' becomes {}.
     """
     if isinstance(value, list | tuple):
         raise ValueError(
@@ -87,6 +88,8 @@ def expand_peer(value: Any) -> Any:
         return value
     if value.strip().lower() == "any":
         return {}
+    if value.strip().lower() == "outside":
+        return {"outside": True}
     if re.fullmatch(r"(\*|[A-Za-z0-9_-]+)(\.[A-Za-z0-9_-]+)*\.[A-Za-z]{2,}\.?", value):
         raise ValueError(
             "a plain value for an ACL peer must be an IP address or subnet; to match a DNS name, write "
@@ -165,6 +168,14 @@ class Peer(BaseModel):
             "example.net."
         ),
     )
+    outside: StrictBool = key(
+        False,
+        since="0.10.0",
+        description=(
+            "If true, the ACL rule matches every address that is not in an inside subnet of the topology. "
+            "You can also write the plain word 'outside' as the peer. Default: false."
+        ),
+    )
 
     @model_validator(mode="after")
     def _one(self) -> Peer:
@@ -172,8 +183,8 @@ class Peer(BaseModel):
             raise ValueError("the list 'dns' is empty; add a name, or delete the rule")
         if len(self.named) > 1:
             raise ValueError(
-                "a peer can have only one of the keys cidr, network, group, interface, portgroup and dns; "
-                "write a separate rule for each peer"
+                "a peer can have only one of the keys cidr, network, group, interface, portgroup, dns and "
+                "outside; write a separate rule for each peer"
             )
         return self
 
@@ -187,6 +198,7 @@ class Peer(BaseModel):
             "interface": self.interface,
             "portgroup": self.portgroup,
             "dns": ", ".join(self.dns) if self.dns else None,
+            "outside": "outside" if self.outside else None,
         }
         return {name: value for name, value in values_by_key.items() if value is not None}
 

@@ -83,9 +83,10 @@ def _any_case_pattern(word: str) -> str:
 
 
 PEER: Final = {
-    "anyOf": [any_case("any"), _HOST, PREFIXED, {"$ref": "#/$defs/Peer"}],
+    "anyOf": [any_case("any", "outside"), _HOST, PREFIXED, {"$ref": "#/$defs/Peer"}],
     "examples": [
         "any",
+        "outside",
         "10.1.0.0/24",
         {"network": "red-web"},
         {"group": "clients"},

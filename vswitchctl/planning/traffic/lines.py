@@ -6,7 +6,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, ROUTABLE, VERSIONS
+from vswitchctl.diagnostics.verification.assertions.addresses import (
+    EVERY_ADDRESS,
+    ROUTABLE,
+    VERSIONS,
+    subnets,
+)
 from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
 from vswitchctl.diagnostics.verification.assertions.parties import find_pair
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
@@ -17,6 +22,9 @@ from vswitchctl.planning.traffic.dns_names import NameDifference
 from vswitchctl.planning.traffic.groups import AddressKind, Group, count_pairs
 from vswitchctl.planning.traffic.reach import Path, Side
 from vswitchctl.planning.traffic.words import describe_addresses, describe_range, describe_services
+from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
+
+_OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
 
 _KIND_WORDS: Final = {
     AddressKind.PRIMARY: "",
@@ -146,7 +154,7 @@ def _find_usable(side: Side, addresses: Ranges) -> Ranges:
     group = side.group
     site = group.roles[-1].site
     if group.port.is_uplink:
-        return ROUTABLE - side.hidden - exit_only_addresses(site.topology)
+        return _OUTSIDE - side.hidden - exit_only_addresses(site.topology)
     if addresses & group.primary:
         return group.lasting
     return ROUTABLE - group.primary - site.ways.multicast_addresses(group.port.network)

@@ -63,6 +63,8 @@ def _shorten(value: Any, path: Path) -> Any:
     match path, value:
         case ("acls", _, _, "from" | "to"), {"cidr": subnet}:
             return subnet
+        case ("acls", _, _, "from" | "to"), {"outside": True}:
+            return "outside"
         case ("acls", _, _, "log") | ("networks", _, "dhcp"), dict() if not value:
             return True
         case ("nodes", _, "interfaces", _, "ip"), [address]:

@@ -17,6 +17,7 @@ from vswitchctl.model.ip_numbers import ADDRESS_BITS, is_link_local, parse_ip_ad
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS, TCP
 from vswitchctl.model.state.dns_rules import name_number
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, SOURCE_PORT, Span, Traffic, spans
 from vswitchctl.topology.queries.vm_references import peer_ends
 
@@ -53,6 +54,19 @@ class Prefixes:
         address, _, length = text.partition("/")
         version, number = parse_ip_address(address)
         self.put(version, number, int(length) if length else ADDRESS_BITS[version])
+
+    def add_all_except(self, texts: list[str]) -> None:
+        excluded = Prefixes()
+        for text in texts:
+            excluded.add(text)
+        for version, bits in ADDRESS_BITS.items():
+            start = 0
+            for first, stop in sorted([*excluded.ranges(version), (1 << bits, 1 << bits)]):
+                while start < first:
+                    size = min(start & -start or 1 << bits, 1 << (first - start).bit_length() - 1)
+                    self.put(version, start, bits + 1 - size.bit_length())
+                    start += size
+                start = max(start, stop)
 
     def put(self, version: int, number: int, length: int) -> None:
         self._lengths.setdefault((version, length), set()).add(number >> (ADDRESS_BITS[version] - length))
@@ -98,7 +112,7 @@ class Rulings:
 
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
-        self._peers: dict[Peer, tuple[int, Prefixes]] = {}
+        self._peers: dict[tuple[Peer, bool], tuple[int, Prefixes]] = {}
         self._interface_bits = defaultdict[str, int](int)
         self._network_bits = defaultdict[str, int](int)
         self._name_bits = defaultdict[int, int](int)
@@ -206,17 +220,20 @@ class Rulings:
     def _peer_mask(self, rule: Rule) -> int:
         if not rule.peer.named:
             return 0
-        bit = self._bit(rule.peer)
+        bit = self._bit(rule.peer, rule.peer.outside and rule.action != "allow")
         return bit if rule.action == "allow" else bit | bit << 1
 
-    def _bit(self, peer: Peer) -> int:
+    def _bit(self, peer: Peer, denies_outside: bool) -> int:
         """Return the bit of a peer's addresses. The next higher bit stands for its link-local traffic."""
-        if peer not in self._peers:
+        key = peer, denies_outside
+        if key not in self._peers:
             prefixes = Prefixes()
             for text in self._subnets(peer):
                 prefixes.add(text)
+            if peer.outside:
+                prefixes.add_all_except(subnets_not_outside(self._topology, denies=denies_outside))
             bit = 1 << 2 * len(self._peers)
-            self._peers[peer] = bit, prefixes
+            self._peers[key] = bit, prefixes
             for name in peer.dns or ():
                 self._name_bits[name_number(name)] |= bit
             if peer.network is not None:
@@ -224,7 +241,7 @@ class Rulings:
             for end in peer_ends(self._topology, peer):
                 interface = self._topology.interface(end)
                 self._interface_bits[end] |= bit << 1 if interface is not None and interface.ip else bit
-        return self._peers[peer][0]
+        return self._peers[key][0]
 
     def _subnets(self, peer: Peer) -> Iterator[str]:
         """Yield the remote subnets and IP addresses that an ACL rule matches."""

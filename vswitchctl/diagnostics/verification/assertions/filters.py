@@ -27,6 +27,7 @@ from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.state.dns_rules import covering_patterns
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.dns_names import closed_subnets
+from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_members
 
 DNS_NAMES = "*"
@@ -218,7 +219,7 @@ class Policy:
     def __init__(self, topology: Topology, stations: Sequence[Station], work: Work) -> None:
         self._topology = topology
         self._work = work
-        self._peer_bits: dict[Peer, int] = {}
+        self._peer_bits: dict[tuple[Peer, bool], int] = {}
         self._peers_in_order: list[Peer] = []
         self._pattern_bits = defaultdict[str, int](int)
         joining = {name: (pool, set[int]()) for name, pool in joining_addresses(topology).items()}
@@ -248,7 +249,7 @@ class Policy:
             elif station.is_stand_in:
                 joining[station.port.network][1].add(self.identity(station))
         # A lookup may or may not open an outside address, so it counts for `never` but not for `always`.
-        self.dns_bits = sum(bit for peer, bit in self._peer_bits.items() if peer.dns)
+        self.dns_bits = sum(bit for (peer, _), bit in self._peer_bits.items() if peer.dns)
         if self.dns_bits:
             joining[DNS_NAMES] = EVERY_ADDRESS - subnets(closed_subnets(topology)), {self.dns_bits}
         claims = [(pool, reduce(or_, identities, 0)) for pool, identities in joining.values()]
@@ -278,7 +279,7 @@ class Policy:
         while bits:
             position = _lowest_bit(bits).bit_length() - 1
             peer = self._peers_in_order[position // 2]
-            bit = self._peer_bits[peer]
+            bit = 1 << (position & ~1)
             peers.append((peer, self._peers.fixed[bit]))
             bits &= ~(bit | bit << 1)
         return frozenset(peers)
@@ -308,16 +309,17 @@ class Policy:
         matched = services(rule.protocol, parts)
         if parts and not rule.stateful:
             matched &= WHOLE  # Without conntrack, the switch sees no ports in a fragment.
-        bit = self._bit(rule.peer)
         allows = rule.action == "allow"
+        bit = self._bit(rule.peer, denies=not allows)
         return Entry(acl, number, bit if allows else bit | bit << 1, matched, allows, rule.stateful)
 
-    def _bit(self, peer: Peer) -> int:
+    def _bit(self, peer: Peer, *, denies: bool) -> int:
         if not peer.named:
             return 0
-        if peer not in self._peer_bits:
+        key = peer, denies and peer.outside  # Only this peer's addresses depend on the action.
+        if key not in self._peer_bits:
             bit = 1 << (2 * len(self._peer_bits))
-            self._peer_bits[peer] = bit
+            self._peer_bits[key] = bit
             self._peers_in_order.append(peer)
             for pattern in peer.dns or ():
                 self._pattern_bits[pattern] |= bit
@@ -329,10 +331,12 @@ class Policy:
             if peer.network is not None:
                 self._network_bits[peer.network] |= bit << 1
             declared = (some for label in labels for some in self._declared.get(label, ()))
-            self._peers.fixed[bit] = Ranges.union((self._subnets(peer), *declared))
-        return self._peer_bits[peer]
+            self._peers.fixed[bit] = Ranges.union((self._subnets(peer, denies=denies), *declared))
+        return self._peer_bits[key]
 
-    def _subnets(self, peer: Peer) -> Ranges:
+    def _subnets(self, peer: Peer, *, denies: bool) -> Ranges:
+        if peer.outside:
+            return EVERY_ADDRESS - subnets(subnets_not_outside(self._topology, denies=denies))
         if peer.network is not None:
             return subnets(self._topology.networks[peer.network].subnets)
         if peer.group is not None:

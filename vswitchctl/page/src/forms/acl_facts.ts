@@ -54,7 +54,8 @@ export function describeRule(rule: Rule): string {
   const words = [action, direction, protocol, ports.join(", ")];
   if (rule.icmp_type != null) words.push(`type ${rule.icmp_type}`);
   for (const [kind, name] of Object.entries(rule[peerKey(direction)] ?? {})) {
-    if (name)
+    if (name === true) words.push(peerKey(direction), kind);
+    else if (name)
       words.push(peerKey(direction), ["cidr", "dns"].includes(kind) ? "" : kind, asList(name).join(", "));
   }
   if (rule.stateful === false) words.push("stateless");

@@ -21,7 +21,7 @@ const DIRECTIONS = [
   { value: "in", label: "inbound" },
   { value: "out", label: "outbound" },
 ];
-const PEER_KINDS: PeerKind[] = ["any", "network", "portgroup", "group", "interface", "cidr"];
+const PEER_KINDS: PeerKind[] = ["any", "outside", "network", "portgroup", "group", "interface", "cidr"];
 
 /** The types of an echo request (RFC 792, RFC 4443). */
 const ECHO_REQUEST: Record<string, string> = { icmp: "8", icmpv6: "128" };
