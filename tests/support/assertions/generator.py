@@ -112,7 +112,7 @@ class Generator:
                 rule = {"direction": direction, "action": self.random.choice(("allow", "allow", "deny"))}
                 rule |= self.random.choice((*_SERVICES, {"protocol": "tcp", "ports": ["1024-65535"]}))
                 peer = self.random.choice(("any", self._object(), self._object(), self._subnet(rule)))
-                if peer == "any" and self.chance(0.4):
+                if peer == "any" and len(rules) % 2 == 0:
                     peer = "outside"
                 rule |= {"from" if direction == "in" else "to": peer, "stateful": number >= stateless}
                 rules.append(rule)

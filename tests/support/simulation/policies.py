@@ -68,7 +68,7 @@ def rule(random: Random, tenant: str, stateful: bool) -> dict[str, Any]:
     if protocol in ("icmp", "icmpv6") and random.random() < 0.5:
         found["icmp_type"] = random.choice(TYPES[str(protocol)])
     peers: list[Any] = [
-        random.choice(["any", "any", "outside"]),
+        "outside" if protocol in ("tcp", "icmpv6", 17) else "any",
         {"network": random.choice(["red-net", "red-far"]) if tenant == "red" else "blue-net"},
         {"group": f"{tenant}-members"},
         {"group": f"{tenant}-addresses"},
