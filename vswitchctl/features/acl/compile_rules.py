@@ -177,7 +177,7 @@ class AclSets:
         group = topology.groups.get(peer.group) if peer.group is not None else None
         cached = self._peers.get((peer, denies))
         if cached is None or cached[0] is not group:
-            terms = list(peer_terms(topology, peer, denies=denies))
+            terms = list(_peer_terms(topology, peer, denies=denies))
             if denies:
                 terms += _link_local_terms(topology, peer, self._tags)
             cached = group, tuple(remove_covered_terms(terms))
@@ -219,7 +219,7 @@ def _compile_rule(
     )
 
 
-def peer_terms(topology: Topology, peer: Peer, *, denies: bool = False) -> Iterator[AddressTerm]:
+def _peer_terms(topology: Topology, peer: Peer, *, denies: bool) -> Iterator[AddressTerm]:
     """Yield the addresses of an ACL rule's source or destination. The result may be empty."""
     ((kind, name),) = peer.named.items()
     if kind == "cidr":

@@ -5,16 +5,31 @@ The search subtracts the traffic of earlier rules from each rule. If nothing is 
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate
-from operator import xor
 from typing import Final, NamedTuple
 
-from vswitchctl.features.acl.rule_matches import PeerAddresses, Ranges, ip_versions, services, split
-from vswitchctl.model.document.acl import Rule
+from vswitchctl.diagnostics.verification.assertions.addresses import (
+    EVERY_ADDRESS,
+    LINK_LOCAL,
+    single_addresses,
+    subnets,
+    version_of,
+)
+from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Policy
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
+from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION
+from vswitchctl.diagnostics.verification.assertions.stations import Label, Port, Station, interface_label
+from vswitchctl.diagnostics.verification.assertions.work import TooMuchWork, Work
+from vswitchctl.model.document.acl import Peer
+from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
+
+MAX_PEERS: Final = 20_000
+"""The search does not start with more different peers, because their bits take quadratic memory."""
+
+_EVERY_PEER: Final = -1
 
 BASE_STEPS: Final = 200_000
 STEPS_PER_RULE: Final = 50
@@ -43,123 +58,123 @@ class SearchLimitReached(Exception):
         self.rule = rule
 
 
-class _AclIndex:
-    """Finds the rules of an ACL that match a packet, for one direction and IP version.
-
-    Results are bitmaps, in which bit n stands for rule n.
-    """
-
-    def __init__(self, rules: Sequence[Rule], direction: str, version: int, peers: PeerAddresses) -> None:
-        self._peers = peers
-        self._by_peer = defaultdict[int, int](int)
-        self._by_address: dict[int, int] = {}
-        self.stateless = 0
-        changes = defaultdict[int, int](int, {0: 0})
-        for position, rule in enumerate(rules):
-            if rule.direction == direction and version in ip_versions(rule):
-                bit = 1 << position
-                self._by_peer[peers.number(rule)] |= bit
-                self.stateless |= 0 if rule.stateful else bit
-                for first, last in services(rule):
-                    changes[first] ^= bit
-                    changes[last + 1] ^= bit
-        self._boundaries = sorted(changes)
-        self._by_service = list(accumulate((changes[boundary] for boundary in self._boundaries), xor))
-
-    def matching(self, address: int, service: int, candidates: int) -> int:
-        """Return the rules among `candidates` that match the packet."""
-        candidates &= self._by_service[bisect_right(self._boundaries, service) - 1]
-        if candidates and address not in self._by_address:
-            peer_numbers = self._peers.containing(address)
-            fewer = peer_numbers if len(peer_numbers) < len(self._by_peer) else self._by_peer
-            self._peers.steps += len(fewer) // 10
-            self._by_address[address] = sum(
-                self._by_peer.get(number, 0) for number in fewer if number in peer_numbers
-            )
-        return candidates and candidates & self._by_address[address]
-
-
 class _Search:
-    def __init__(self, topology: Topology) -> None:
-        self._acls = topology.acls
-        self._peers = {version: PeerAddresses(topology, version) for version in (4, 6)}
-        self._indexes: dict[tuple[str, str, int], _AclIndex] = {}
-        self._steps_left = BASE_STEPS + STEPS_PER_RULE * sum(map(len, topology.acls.values()))
+    def __init__(self, topology: Topology, peers: Iterable[Peer]) -> None:
+        self._topology = topology
+        self._work = Work(BASE_STEPS + STEPS_PER_RULE * sum(map(len, topology.acls.values())))
+        self._policy = Policy(topology, list(_list_named(topology, peers)), self._work, topology.acls)
 
-    def hiding_rules(self, rule_id: RuleId, earlier_acls: Sequence[str]) -> set[RuleId]:
+    def list_entries(self, acl: str) -> list[Entry]:
+        entries = (*self._policy.filter((acl,), "in").entries, *self._policy.filter((acl,), "out").entries)
+        return sorted(entries, key=lambda entry: entry.number)
+
+    def hiding_rules(self, entry: Entry, earlier_acls: Sequence[str]) -> set[RuleId]:
         """Return the earlier rules that shadow the given rule, or an empty set if it is reachable.
 
         `earlier_acls` lists the ACLs that are evaluated before the rule's own ACL.
         """
-        rule = self._acls[rule_id.acl][rule_id.position]
-        hiding = set[RuleId]()
-        for version in ip_versions(rule):
-            peers = self._peers[version]
-            for addresses in peers.alternatives(peers.number(rule)):
-                covering = self._covering_rules(rule_id, earlier_acls, version, addresses)
-                if covering is not None:
-                    hiding |= covering
-                    break
-            else:
-                return set()
+        rule = self._topology.acls[entry.acl][entry.number - 1]
+        filters = [self._policy.filter((acl,), rule.direction) for acl in (*earlier_acls, entry.acl)]
+        # Most rules need no addresses, because it does not matter which other peers a packet matches.
+        hiding = self._cover(entry, filters, _EVERY_PEER, entry.services)
+        only_own_peer = entry.bits & ~(entry.bits >> 1)
+        if not hiding or hiding == self._cover(entry, filters, only_own_peer, entry.services):
+            return hiding
+        hiding = set()
+        seen = set[tuple[int, int]]()
+        for version, bits in self._list_remotes(entry, rule.peer, filters):
+            some = entry.services & OF_VERSION[version]
+            if some and (version, bits) not in seen:
+                seen.add((version, bits))
+                covering = self._cover(entry, filters, bits, some)
+                if not covering:
+                    return covering
+                hiding |= covering
         return hiding
 
-    def _covering_rules(
-        self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, addresses: Ranges
-    ) -> set[RuleId] | None:
-        """Return the earlier ACL rules that shadow a rule for the given remote addresses.
-
-        Return None if some packet to or from these addresses still reaches the rule.
-        """
-        rule = self._acls[rule_id.acl][rule_id.position]
-        peers = self._peers[version]
-        remaining = [(addresses, services(rule))] if addresses else []
+    def _cover(self, entry: Entry, filters: Sequence[Filter], bits: int, some: Ranges) -> set[RuleId]:
+        """Return the rules that decide some services for a peer, or nothing if `entry` is among them."""
         covering = set[RuleId]()
-        while remaining:
-            self._steps_left -= 1 + len(earlier_acls) // 2 + peers.steps
-            peers.steps = 0
-            if self._steps_left < 0:
-                raise SearchLimitReached(rule_id)
-            open_peers, open_services = remaining.pop()
-            earlier_id = self._first_match(
-                rule_id, earlier_acls, version, open_peers[0][0], open_services[0][0]
-            )
-            if earlier_id is None:
-                return None
-            # As a shortcut, test one packet with the rule's highest address and port.
-            # One packet that no earlier rule matches proves that the rule is reachable.
-            last_packet = open_peers[-1][1], open_services[-1][1]
-            if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
-                return None
-            covering.add(earlier_id)
-            earlier = self._acls[earlier_id.acl][earlier_id.position]
-            same_peers, other_peers, peer_steps = split(open_peers, peers.matched(peers.number(earlier)))
-            _, other_services, service_steps = split(open_services, services(earlier))
-            self._steps_left -= peer_steps + service_steps + len(earlier.ports) // 10
-            if other_peers:
-                remaining.append((other_peers, open_services))
-            if other_services:
-                remaining.append((same_peers, other_services))
+        # The last service shows at once that a range extends the earlier ones.
+        if _first_entry(filters, bits, some.edges[-1] - 1) is entry:
+            return covering
+        while some:
+            self._work.spend(1 + len(filters) // 4 + len(some.edges) // 64)
+            first = _first_entry(filters, bits, some.edges[0])
+            if first is entry:
+                return set()
+            covering.add(RuleId(first.acl, first.number - 1))
+            some -= first.services
         return covering
 
-    def _first_match(
-        self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, address: int, service: int
-    ) -> RuleId | None:
-        """Return the first rule before `rule_id` that matches the packet."""
-        rule = self._acls[rule_id.acl][rule_id.position]
-        for acl in (*earlier_acls, rule_id.acl):
-            key = acl, rule.direction, version
-            if key not in self._indexes:
-                self._indexes[key] = _AclIndex(self._acls[acl], rule.direction, version, self._peers[version])
-            index = self._indexes[key]
-            candidates = (1 << (rule_id.position if acl == rule_id.acl else len(self._acls[acl]))) - 1
-            # Stateful rules run after all stateless rules, so they cannot shadow a stateless rule.
-            matching = index.matching(
-                address, service, candidates if rule.stateful else candidates & index.stateless
-            )
-            if matching:
-                return RuleId(acl, (matching & -matching).bit_length() - 1)
-        return None
+    def _list_remotes(self, entry: Entry, peer: Peer, filters: Sequence[Filter]) -> Iterator[tuple[int, int]]:
+        """Yield the IP version and the fewest bits of each kind of packet that matches a rule's peer."""
+        for addresses, identity in self._list_identities(entry, peer):
+            for start, stop in addresses.pairs():
+                address = start
+                while address < stop:
+                    self._work.spend(1 + len(filters) // 4)
+                    bits = identity
+                    following = stop
+                    for rules in filters:
+                        own_bits, own_stop = rules.find_segment(address)
+                        bits |= own_bits
+                        following = min(following, own_stop)
+                    yield version_of(address), bits
+                    address = following
+
+    def _list_identities(self, entry: Entry, peer: Peer) -> Iterator[tuple[Ranges, int]]:
+        """Yield the addresses that a peer may use, with the bits that do not follow from them."""
+        policy = self._policy
+        yield policy.addresses_of(entry), 0
+        for name in peer.dns or ():
+            yield EVERY_ADDRESS, policy.name_bits(name)
+        if peer.network is not None and not entry.allows:
+            yield LINK_LOCAL, policy.link_local_bits(peer.network)
+        for label, network, possible in _list_members(self._topology, peer):
+            self._work.spend()
+            identity = policy.label_bits(label) | (entry.bits & -entry.bits)
+            yield possible, identity
+            if not entry.allows:
+                yield LINK_LOCAL, identity << 1 | policy.link_local_bits(network)
+
+
+def _first_entry(filters: Sequence[Filter], bits: int, service: int) -> Entry:
+    return next(filter(None, (rules.first_entry(bits, service) for rules in filters)))
+
+
+def _list_named(topology: Topology, peers: Iterable[Peer]) -> Iterator[Station]:
+    """Yield the interfaces that the peers name, without their automatic addresses, which may change."""
+    for end in {end for peer in peers for end in peer_members(topology, peer)}:
+        interface = topology.interface(end)
+        if interface is not None:
+            addresses = single_addresses(interface.declared_ip)
+            yield Station(end, "", "", Port(interface.network), addresses, frozenset({interface_label(end)}))
+
+
+def _list_members(topology: Topology, peer: Peer) -> Iterator[tuple[Label, str, Ranges]]:
+    """Yield the label, the network and the possible addresses of everything that a peer names."""
+
+    def pool(network: str) -> Ranges:
+        return subnets(topology.networks[network].subnets) or EVERY_ADDRESS
+
+    if peer.portgroup is not None:
+        network = split_portgroup(peer.portgroup).network
+        yield ("portgroup", peer.portgroup), network, pool(network)
+    for text in peer_members(topology, peer):
+        reference = parse_reference(text)
+        if reference is not None:
+            yield interface_label(text), reference.network, pool(reference.network)
+        elif topology.interface(text) is None:  # A standalone node is not in the file.
+            yield interface_label(text), "", EVERY_ADDRESS
+    for end in peer_ends(topology, peer):
+        interface = topology.interface(end)
+        if interface is None:
+            continue
+        possible = single_addresses(interface.declared_ip)
+        if interface.chosen is not None:
+            possible |= pool(interface.network)
+        yield interface_label(end), interface.network, possible or EVERY_ADDRESS
 
 
 def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> Iterator[HiddenRule]:
@@ -171,23 +186,30 @@ def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> It
     for acl_list in dict.fromkeys(acl_lists):
         for position, acl in enumerate(acl_list):
             predecessors[acl][acl_list[:position]] = None
-    search = _Search(topology)
-    for acl, rules in topology.acls.items():
-        for position in range(len(rules)):
-            rule_id = RuleId(acl, position)
-            hiding = search.hiding_rules(rule_id, ())
-            if not hiding and () not in predecessors[acl]:
-                hiding = _hiding_in_all_lists(search, rule_id, predecessors[acl])
-            if hiding:
-                yield HiddenRule(rule_id, tuple(sorted(hiding)))
+    peers = {rule.peer for rules in topology.acls.values() for rule in rules}
+    if len(peers) > MAX_PEERS:
+        raise SearchLimitReached(RuleId(next(iter(topology.acls)), 0))
+    search = _Search(topology, peers)
+    for acl in topology.acls:
+        rule_id = RuleId(acl, 0)
+        try:
+            for entry in search.list_entries(acl):
+                rule_id = RuleId(acl, entry.number - 1)
+                hiding = search.hiding_rules(entry, ())
+                if not hiding and () not in predecessors[acl]:
+                    hiding = _hiding_in_all_lists(search, entry, predecessors[acl])
+                if hiding:
+                    yield HiddenRule(rule_id, tuple(sorted(hiding)))
+        except TooMuchWork:
+            raise SearchLimitReached(rule_id) from None
 
 
 def _hiding_in_all_lists(
-    search: _Search, rule_id: RuleId, predecessors: Iterable[tuple[str, ...]]
+    search: _Search, entry: Entry, predecessors: Iterable[tuple[str, ...]]
 ) -> set[RuleId]:
     hiding = set[RuleId]()
     for earlier_acls in predecessors:
-        hiding_here = search.hiding_rules(rule_id, earlier_acls)
+        hiding_here = search.hiding_rules(entry, earlier_acls)
         if not hiding_here:
             return set()
         hiding |= hiding_here

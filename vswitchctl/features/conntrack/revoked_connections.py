@@ -16,14 +16,17 @@ from functools import cache, partial
 from itertools import groupby
 from operator import attrgetter
 
+from vswitchctl.diagnostics.verification.assertions.addresses import parse_address, subnets, version_of
+from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.conntrack.outdated_translations import changed_translations
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
-from vswitchctl.model.state.dns_rules import number_in_label
+from vswitchctl.model.state.dns_rules import name_number, number_in_label
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Owner
@@ -34,17 +37,17 @@ from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.text.plurals import counted
-from vswitchctl.topology.queries.acl_verdicts import Acls, Prefixes, Rulings, is_link_local, parse_ip_address
-from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import zone_claims
-from vswitchctl.topology.queries.traffic_classes import Traffic
+from vswitchctl.topology.queries.traffic_classes import ECHO
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_members
 
 LOG = logging.getLogger(__name__)
 
 MAX_SEARCHES = 3
 """Conntrack is searched at most this often after one change."""
+
+Acls = tuple[str, ...]
 
 ZonesByAcls = Mapping[Acls, Mapping[int, str]]
 """Interfaces grouped by their list of ACLs, as {ACL names: {conntrack zone: interface name}}."""
@@ -91,7 +94,7 @@ def _peer_sections(topology: Topology) -> tuple[object, ...]:
 
     Comparing two results is fast, because unchanged objects are shared.
     """
-    return topology.groups, topology.networks, topology.nodes
+    return topology.groups, topology.networks, topology.nodes, topology.routers
 
 
 def find_revoked_connections(
@@ -103,8 +106,8 @@ def find_revoked_connections(
     """
     # Evaluate the ACLs lazily, because most changes affect no open connection.
     rulings_of = cache(partial(Rulings, topology))
-    link_local_owners = cache(partial(_list_link_local_owners, topology))
-    closed = cache(partial(_list_closed_subnets, topology))
+    closed = cache(lambda: subnets(closed_subnets(topology)))
+    name_bits = cache(lambda: _bits_by_name_number(rulings_of()))
 
     def may_be_allowed(interface: Interface, connection: Connection) -> bool:
         """Check whether the rules would let the connection begin, or its control connection if it has one.
@@ -113,20 +116,23 @@ def find_revoked_connections(
         """
         rulings = rulings_of()
         ends = connection.parent or connection.original
-        inward = not connection.mark & FROM_PORT
-        address = ends.source if inward else ends.destination
-        version, number = parse_ip_address(address)
-        bits = rulings.bits(version, number)
-        if connection.labels and not any(closed().find(version, number)):
-            bits |= rulings.name_bits(number_in_label(connection.labels))
-        if is_link_local(version, number):
-            owner = link_local_owners().get((interface.network, address), "")
-            bits |= rulings.link_local_bits(interface.network, owner)
-        traffic = Traffic("", version, protocol_number(connection.protocol) or 0, ends.destination_port)
-        return any(
-            rulings.opens(interface.acls, traffic, inward=inward, peer=bits | by_mac).passes
-            for by_mac in {0, *rulings.mac_bits.values()}
-        )
+        direction = "out" if connection.mark & FROM_PORT else "in"
+        if not rulings.policy.filter(interface.acls, direction).entries:
+            return True
+        peer = ends.source if direction == "in" else ends.destination
+        address = parse_address(peer)
+        bits = rulings.link_local_bits(interface.network, peer)
+        if connection.labels and address not in closed():
+            bits |= name_bits().get(number_in_label(connection.labels), 0)
+        protocol = protocol_number(connection.protocol) or 0
+        port = ends.destination_port
+        if protocol in (ICMP, ICMPV6):
+            port = ends.icmp[1] if ends.icmp else ECHO[version_of(address)]
+        for by_mac in rulings.mac_identities:
+            entry = rulings.find_rule(interface.acls, direction, peer, protocol, port, bits | by_mac)
+            if entry is not None and entry.allows:
+                return True
+        return False
 
     for connection in connections:
         end = ends.get(connection.zone)
@@ -137,19 +143,11 @@ def find_revoked_connections(
             yield connection
 
 
-def _list_closed_subnets(topology: Topology) -> Prefixes:
-    prefixes = Prefixes()
-    for subnet in closed_subnets(topology):
-        prefixes.add(subnet)
-    return prefixes
-
-
-def _list_link_local_owners(topology: Topology) -> dict[tuple[str, str], str]:
-    """Return the interfaces by their network and the link-local address that their MAC address implies."""
-    return {
-        (interface.network, link_local_address(topology.endpoint_mac(end))): end
-        for end, interface in topology.endpoints().items()
-    }
+def _bits_by_name_number(rulings: Rulings) -> dict[int, int]:
+    numbered = defaultdict[int, int](int)
+    for pattern, bits in rulings.policy.pattern_bits().items():
+        numbered[name_number(pattern)] |= bits
+    return numbered
 
 
 class RevokedConnections(Worker, Watcher):

@@ -7,19 +7,20 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import Any, Final, Literal
 
+from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
+from vswitchctl.model.ip_numbers import parse_ip_address
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS
 from vswitchctl.model.state.conntrack import FROM_PORT
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.connections import ConnectionView
 from vswitchctl.model.views.trace import DroppedPacket
 from vswitchctl.model.views.traffic import ObservedTraffic
 from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO
-from vswitchctl.topology.queries.acl_verdicts import Rulings, parse_ip_address
 from vswitchctl.topology.queries.routing import router_of
-from vswitchctl.topology.queries.traffic_classes import ECHO, Traffic
+from vswitchctl.topology.queries.traffic_classes import ECHO
 
 _DIRECTIONS: Final[dict[str, Literal["in", "out"]]] = {ACL_FROM.name: "out", ACL_TO.name: "in"}
 
@@ -85,26 +86,27 @@ class Attribution:
 
     def _find_rule(self, connection: ConnectionView, peer_address: str, inbound: bool) -> dict[str, Any]:
         """Return the fields that name the rule of a connection. Conntrack does not store the rule."""
-        version, peer = parse_ip_address(peer_address)
+        version, _ = parse_ip_address(peer_address)
         name = connection.protocol
         original = connection.original
         protocol = int(name) if name.isdecimal() else PROTOCOL_NUMBERS.get(name)
         interface = self._topology.interface(connection.interface)
         if interface is None or protocol is None or original.icmp_type not in (None, ECHO[version]):
             return {"reason": "the rule is unknown"}
-        traffic = Traffic("", version, protocol, original.destination_port or 0)
-        peer_bits = self._rulings.bits(version, peer)
-        ruling = self._rulings.opens(interface.acls, traffic, inward=inbound, peer=peer_bits)
-        if not ruling.passes and interface.audit:
-            blocker = f"{ruling.acl} rule {ruling.rule}" if ruling.rule else "the default deny"
-            line = line_of(self._stored, Section.ACLS.id(ruling.acl or interface.acls[0]), ruling.rule)
+        direction = "in" if inbound else "out"
+        if not self._rulings.policy.filter(interface.acls, direction).entries:
+            return {"reason": f"the ACLs have no {direction}bound rules"}
+        port = ECHO[version] if protocol in (ICMP, ICMPV6) else original.destination_port or 0
+        bits = self._rulings.link_local_bits(interface.network, peer_address)
+        entry = self._rulings.find_rule(interface.acls, direction, peer_address, protocol, port, bits)
+        acl, number = (entry.acl, entry.number) if entry else (interface.acls[0], 0)
+        line = line_of(self._stored, Section.ACLS.id(acl), number)
+        if entry and entry.allows:
+            return {"acl": acl, "rule": number, "line": line}
+        if interface.audit:
+            blocker = f"{acl} rule {number}" if entry else "the default deny"
             return {"verdict": "audited", "reason": f"{blocker} would block it", "line": line}
-        if not ruling.passes:
-            return {"reason": "no current rule matches the addresses and the port of the connection"}
-        if not ruling.rule:
-            return {"reason": f"the ACLs have no {'inbound' if inbound else 'outbound'} rules"}
-        line = line_of(self._stored, Section.ACLS.id(ruling.acl), ruling.rule)
-        return {"acl": ruling.acl, "rule": ruling.rule, "line": line}
+        return {"reason": "no current rule matches the addresses and the port of the connection"}
 
     def of_drop(self, drop: DroppedPacket) -> ObservedTraffic:
         """Describe a dropped packet. A header that the datapath has recorded only in part is omitted."""

@@ -99,24 +99,69 @@ class Filter:
         self.mask = reduce(or_, (entry.bits for entry in entries), 0)
         self.is_stateful = all(entry.is_stateful for entry in entries)
         self._work = work
-        sets = {}
-        for entry in entries:
-            bit = _lowest_bit(entry.bits)
-            if bit:
-                sets[bit] = peers.fixed[bit]
         # Each pool of joining VMs gets a marker bit above the bits of the peers.
         self._joining: list[tuple[int, str, list[int]]] = []
-        for network, (pool, identities) in peers.joining.items():
+        for network, (_, identities) in peers.joining.items():
             work.spend(len(identities))
             masked = {bits & self.mask for bits in identities} - {0}
             if masked:
                 marker = 1 << (self.mask.bit_length() + len(self._joining))
                 self._joining.append((marker, network, [0, *sorted(masked)]))
-                sets[marker] = pool
-        self._edges, self._bits = _cut_into_segments(sets)
-        work.spend(len(entries) + len(self._edges) // 8)
+        work.spend(len(entries))
         self._pieces: dict[Remote, list[Piece]] = {}
         self._verdicts: dict[int, Verdicts] = {}
+        self._positions = {self.mask: (1 << len(entries)) - 1}
+
+    @cached_property
+    def _by_address(self) -> tuple[list[int], list[int]]:
+        """Return the segments of the addresses, with the bits of their peers and their markers."""
+        sets = {marker: self._peers.joining[network][0] for marker, network, _ in self._joining}
+        for entry in self.entries:
+            if entry.bits:
+                bit = _lowest_bit(entry.bits)
+                sets[bit] = self._peers.fixed[bit]
+        edges, bits = _cut_into_segments(sets)
+        self._work.spend(len(edges) // 8)
+        return edges, bits
+
+    @cached_property
+    def _by_service(self) -> tuple[list[int], list[int]]:
+        """Return the segments of the services. Bit n of a segment is set if the nth rule has them."""
+        return _cut_into_segments({1 << index: entry.services for index, entry in enumerate(self.entries)})
+
+    def find_segment(self, address: int) -> tuple[int, int]:
+        """Return the bits of an address, and the next address that may have other bits."""
+        edges, bits = self._by_address
+        index = bisect_right(edges, address)
+        return bits[index] & self.mask, edges[index] if index < len(edges) else EVERY_ADDRESS.edges[-1]
+
+    def first_entry(self, bits: int, service: int) -> Entry | None:
+        """Return the rule that decides one service."""
+        edges, positions = self._by_service
+        found = positions[bisect_right(edges, service)]
+        if found:
+            found &= self._find_positions(bits)
+        return self.entries[_lowest_bit(found).bit_length() - 1] if found else None
+
+    @cached_property
+    def _by_peer(self) -> Mapping[int, int]:
+        """Map the number of each bit, counted from 1, to the positions of its rules. 0 is for any peer."""
+        positions = defaultdict[int, int](int)
+        for index, entry in enumerate(self.entries):
+            positions[entry.bits.bit_length()] |= 1 << index
+            positions[_lowest_bit(entry.bits).bit_length()] |= 1 << index
+        return positions
+
+    def _find_positions(self, bits: int) -> int:
+        """Return a number in which bit n is set if the nth rule matches a peer."""
+        bits &= self.mask
+        if bits not in self._positions:
+            self._work.spend(bits.bit_count() // 8)
+            found = self._by_peer[0]
+            for bit in _list_bits(bits):
+                found |= self._by_peer[bit.bit_length()]
+            self._positions[bits] = found
+        return self._positions[bits]
 
     @cached_property
     def possible(self) -> Ranges:
@@ -146,11 +191,12 @@ class Filter:
             return [Piece(remote.addresses, (0,))] if remote.addresses else []
         if remote not in self._pieces:
             by_bits = defaultdict[int, list[tuple[int, int]]](list)
+            all_edges, all_bits = self._by_address
             for start, stop in remote.addresses.pairs():
-                first = bisect_right(self._edges, start)
-                last = bisect_left(self._edges, stop)
-                edges = (start, *self._edges[first:last], stop)
-                for index, bits in enumerate(self._bits[first : last + 1]):
+                first = bisect_right(all_edges, start)
+                last = bisect_left(all_edges, stop)
+                edges = (start, *all_edges[first:last], stop)
+                for index, bits in enumerate(all_bits[first : last + 1]):
                     by_bits[bits].append((edges[index], edges[index + 1]))
             self._work.spend(1 + sum(map(len, by_bits.values())) // 8)
             self._pieces[remote] = [
@@ -193,11 +239,18 @@ class Filter:
         return next((entry for entry in self._matching(bits) if entry.services & some), None)
 
     def _matching(self, bits: int) -> Iterator[Entry]:
-        return (entry for entry in self.entries if not entry.bits or entry.bits & bits)
+        return (self.entries[bit.bit_length() - 1] for bit in _list_bits(self._find_positions(bits)))
 
 
 def _lowest_bit(bits: int) -> int:
     return bits & -bits
+
+
+def _list_bits(bits: int) -> Iterator[int]:
+    while bits:
+        bit = bits & -bits
+        yield bit
+        bits ^= bit
 
 
 def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]]:
@@ -214,15 +267,21 @@ def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]
 
 
 class Policy:
-    """The filters of a topology, and the bits by which their rules know each station."""
+    """The filters of a topology, and the bits by which their rules know each station.
 
-    def __init__(self, topology: Topology, stations: Sequence[Station], work: Work) -> None:
+    `other_acls` names the ACLs that need a filter although no station enforces them.
+    """
+
+    def __init__(
+        self, topology: Topology, stations: Sequence[Station], work: Work, other_acls: Iterable[str] = ()
+    ) -> None:
         self._topology = topology
         self._work = work
         self._peer_bits: dict[tuple[Peer, bool], int] = {}
         self._peers_in_order: list[Peer] = []
         self._pattern_bits = defaultdict[str, int](int)
-        joining = {name: (pool, set[int]()) for name, pool in joining_addresses(topology).items()}
+        pools = joining_addresses(topology) if any(station.is_stand_in for station in stations) else {}
+        joining = {name: (pool, set[int]()) for name, pool in pools.items()}
         self._peers = PeerAddresses({}, {}, joining)
         self._label_bits = defaultdict[Label, int](int)
         self._network_bits = defaultdict[str, int](int)
@@ -233,6 +292,7 @@ class Policy:
             for label in station.labels:
                 self._declared[label].append(station.addresses)
         used = dict.fromkeys(name for station in stations for name in station.acls)
+        used |= dict.fromkeys(other_acls)
         self._entries = {
             name: [
                 (rule.direction, self._entry(name, number, rule))
@@ -264,6 +324,18 @@ class Policy:
         for label in station.labels:
             bits |= self._label_bits.get(label, 0)
         return bits if station.is_stand_in or not station.port.has_address else bits & self._denied
+
+    def label_bits(self, label: Label) -> int:
+        """Return the bits of the peers that list a name."""
+        return self._label_bits.get(label, 0)
+
+    def addresses_of(self, entry: Entry) -> Ranges:
+        """Return the addresses that the file gives the peer of a rule."""
+        return self._peers.fixed[_lowest_bit(entry.bits)] if entry.bits else EVERY_ADDRESS
+
+    def pattern_bits(self) -> Mapping[str, int]:
+        """Return the bits of the peers that list each DNS name or wildcard."""
+        return self._pattern_bits
 
     def is_declared(self, label: Label) -> bool:
         """Check whether an existing interface has a label."""

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import cache
+from functools import reduce
+from operator import or_
 from typing import Final, NamedTuple
 
-from vswitchctl.features.acl.compile_rules import PROTOCOLS, peer_terms
-from vswitchctl.features.acl.rule_matches import SERVICES_PER_PROTOCOL, ip_versions, services
+from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.features.acl.rule_words import rule_words
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, PORT_PROTOCOLS, Rule
-from vswitchctl.model.state.dns_rules import covering_patterns
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.audit import AuditEntryView
-from vswitchctl.topology.queries.acl_verdicts import is_link_local, parse_ip_address
 from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT
 
 CLIENT_PORTS: Final = "1024-65535"
@@ -59,7 +57,9 @@ class CurrentRules:
     def __init__(self, topology: Topology, acls: Sequence[str], dns_names: Mapping[str, str]) -> None:
         """`dns_names` maps recorded addresses to the names through which a rule can allow them."""
         self._dns_names = dns_names
-        self._terms = cache(lambda peer: tuple(peer_terms(topology, peer)))
+        self._topology = topology
+        self._acls = tuple(acls)
+        self._rulings = Rulings(topology)
         self._rules: dict[str, list[_PlacedRule]] = {"in": [], "out": []}
         for acl in acls:
             for position, rule in enumerate(topology.acls[acl]):
@@ -121,30 +121,15 @@ class CurrentRules:
         return [(Place(acl, position, False, _describe_specific(match)), service)]
 
     def _first_match(self, service: Service, address: str) -> _PlacedRule | None:
-        version, _ = parse_ip_address(address)
-        protocol = PROTOCOLS.get(service.protocol) or int(service.protocol)
+        """Return the deciding rule. The record has no MAC addresses, so any deny rule for a MAC may apply."""
+        bits = self._rulings.policy.name_bits(self._dns_names.get(address, ""))
+        bits = reduce(or_, self._rulings.possible_denials(address), bits)
         port = SOURCE_PORT if isinstance(service.port, str) else service.port or 0
-        code = protocol * SERVICES_PER_PROTOCOL + port
-        for placed in self._rules[service.direction]:
-            rule = placed.rule
-            has_service = any(first <= code <= last for first, last in services(rule))
-            if has_service and version in ip_versions(rule) and self._has_peer(rule, address):
-                return placed
-        return None
-
-    def _has_peer(self, rule: Rule, text: str) -> bool:
-        """Check a rule's peer. The record has no MAC addresses, so any deny rule for a MAC may apply."""
-        if rule.peer.dns:
-            return not set(rule.peer.dns).isdisjoint(covering_patterns(self._dns_names.get(text, "")))
-        version, address = parse_ip_address(text)
-        if rule.action != "allow" and rule.peer.cidr is None and is_link_local(version, address):
-            return True
-        return not rule.peer.named or any(
-            term.family == version and address & term.mask == term.value
-            if term.family
-            else rule.action != "allow"
-            for term in self._terms(rule.peer)
-        )
+        entry = self._rulings.find_rule(self._acls, service.direction, address, service.protocol, port, bits)
+        if entry is None:
+            return None
+        position = entry.number - 1
+        return _PlacedRule(entry.acl, position, self._topology.acls[entry.acl][position])
 
 
 def _describe_specific(match: _PlacedRule | None) -> str:

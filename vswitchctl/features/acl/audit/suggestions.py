@@ -9,10 +9,10 @@ from typing import Any
 
 import yaml
 
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.features.acl.audit.changing_ports import Needs, cover_changing_ports
 from vswitchctl.features.acl.audit.missing_rules import CLIENT_PORTS, CurrentRules, Place, Service
 from vswitchctl.features.acl.audit.peer_names import PeerNames
-from vswitchctl.features.acl.rule_matches import merge
 from vswitchctl.model.document.acl import MAX_RULES, PORT_PROTOCOLS, Peer
 from vswitchctl.model.state.dns_rules import ClosedAddresses
 from vswitchctl.model.topology import Topology
@@ -139,7 +139,8 @@ def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dic
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
         bounds = (str(port).partition("-") for port in ports)
-        ranges = merge((int(low), int(high or low)) for low, _, high in bounds)
+        merged = Ranges.of((int(low), int(high or low) + 1) for low, _, high in bounds)
+        ranges = [(start, stop - 1) for start, stop in merged.pairs()]
         rule["ports"] = [low if low == high else f"{low}-{high}" for low, high in ranges]
     elif service.port is not None:
         rule["icmp_type"] = service.port
