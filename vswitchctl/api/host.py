@@ -42,6 +42,7 @@ from vswitchctl.observation.capture.service import CaptureService
 from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.cluster_progress import ClusterOperations
+from vswitchctl.planning.feature_hooks import SwitchAccess
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.topology_files import TopologyFiles
@@ -91,7 +92,9 @@ class Host:
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
-        self.planner = Planner(partial(read_including, store), loop, apps, store.basis)
+        self.flows = FlowService(local_store, loop)
+        switch = SwitchAccess(self.flows.names, appctl)
+        self.planner = Planner(partial(read_including, store), loop, apps, store.basis, switch)
         self.acl_log = acl_log
         self._doctor = doctor
         self._loop = loop
@@ -107,7 +110,6 @@ class Host:
         self.remote_migrations = partial(RemoteMigrations, local_store, peers)
         self.is_granted = local_store.is_granted
         self.recovery = Recovery(settings(), store, loop, peers)
-        self.flows = FlowService(local_store, loop)
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)

@@ -13,6 +13,7 @@ from vswitchctl.api.fan_out import Peers, is_of_one, peers_of
 from vswitchctl.api.peer_plans import PeerPlans, PlanRequest
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.warnings import WarningView
 
@@ -67,7 +68,10 @@ def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
 
 def _plan_from_reply(host: str, part: list[PlanView] | VswitchctlError, here: PlanView) -> PlanView:
     if not isinstance(part, VswitchctlError):
-        return part[0].located(host)
+        plan = part[0].located(host)
+        if "interruptions" in part[0].model_fields_set:
+            return plan
+        return _unasked(plan, host, "runs a release before 0.10.0", here)
     if isinstance(part, InvalidTopology):
         raise part
     if not isinstance(part, RetryableError | NotFound):
@@ -77,6 +81,19 @@ def _plan_from_reply(host: str, part: list[PlanView] | VswitchctlError, here: Pl
         message=part.message,
         remedy=f"to see the changes for host '{host}', run the plan again when that host is available",
     )
-    return PlanView(
+    plan = PlanView(
         topology=here.topology, generation=here.generation, changes=(), warning_details=(warning,)
     )
+    return _unasked(plan, host, "did not answer", here)
+
+
+def _unasked(plan: PlanView, host: str, reason: str, here: PlanView) -> PlanView:
+    """Say in the plan of a host that its connections are unknown, if the change can cut any."""
+    if not here.may_cut_connections:
+        return plan
+    unknown = InterruptionView(
+        kind=InterruptionKind.UNKNOWN,
+        hosts=(host,),
+        message=f"may cut connections on host '{host}', which could not be asked because it {reason}",
+    )
+    return plan.model_copy(update={"interruptions": (unknown,)})

@@ -14,9 +14,9 @@ from vswitchctl.cli.common.audit_commands import add_audit_commands
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_findings, print_json
-from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
+from vswitchctl.cli.common.policy_plan import plan_current_policy, plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
-from vswitchctl.cli.plan import VerboseOption
+from vswitchctl.cli.plan import VerboseOption, announce_interruptions
 
 Section = Literal["acls", "groups"]
 
@@ -112,7 +112,8 @@ def put(
         if dry_run:
             _, stored = read_current(client, topology)
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
-        finish(client, client.change_policy(topology, change), timeout if wait else None, json)
+        plan = announce_interruptions(lambda: plan_current_policy(client, topology, change), err=json)
+        finish(client, client.change_policy(topology, change), timeout if wait else None, json, plan)
 
 
 def remove(

@@ -148,7 +148,7 @@ def finish(
     """
     last = operation if timeout is None else _wait_for_operation(client, operation, timeout)
     if json:
-        print_json(last)
+        _print_operation(last, plan)
     elif last.state == "done":
         print_text(_format_success(last, plan))
     elif last.state == "running":
@@ -165,6 +165,17 @@ def finish(
                 f"run: vswitchctl show topology {last.topology}"
             )
         raise typer.Exit(1)
+
+
+def _print_operation(last: OperationView, plan: PlanView | None) -> None:
+    """Print an operation as JSON, with the interruptions of its plan if there are any."""
+    interruptions = getattr(plan, "interruptions", ())
+    if not interruptions:
+        print_json(last)
+        return
+    from pydantic_core import to_jsonable_python
+
+    print_json({**to_jsonable_python(last), "interruptions": to_jsonable_python(interruptions)})
 
 
 def _format_success(last: OperationView, plan: PlanView | None) -> str:

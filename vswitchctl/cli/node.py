@@ -12,7 +12,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
-from vswitchctl.cli.plan import EXIT_CHANGES, VerboseOption, show_plan
+from vswitchctl.cli.plan import EXIT_CHANGES, VerboseOption, announce_interruptions, show_plan
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument
@@ -134,7 +134,9 @@ def _change_node(
 ) -> None:
     with context.apply_client(ctx) as client:
         if not dry_run:
-            finish(client, client.change_node(topology, name, document, source=source), timeout, json)
+            announced = announce_interruptions(lambda: client.plan_node(topology, name, document), err=json)
+            operation = client.change_node(topology, name, document, source=source)
+            finish(client, operation, timeout, json, announced)
             return
         plan = client.plan_node(topology, name, document)
     exit_with_plan(plan, json, verbose)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -11,7 +11,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import plan_file
-from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines
+from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines, warning_line
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.cli.plan_text import (
     MARKS,
@@ -25,6 +25,7 @@ from vswitchctl.cli.plan_text import (
 )
 from vswitchctl.cli.plan_warnings import new_warnings
 from vswitchctl.cli.undone_text import print_undone
+from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.text.control_characters import escape_line
 from vswitchctl.text.plurals import counted
 
@@ -91,6 +92,22 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
     else:
         lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose, document))
         print_lines(("".join(text for text, _ in line) for line in lines), err=err)
+
+
+def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> PlanView | None:
+    """Print what a change interrupts, for a command that shows no plan. Return the plan if there is one."""
+    try:
+        view = make_plan()
+    except UserError:
+        return None  # The change itself is refused for the same reason, and with a more exact message.
+    except VswitchctlError as error:
+        warning_line(f"the interruptions that this change causes are unknown: {error.message}")
+        return None
+    lines = interruption_lines(getattr(view, "interruptions", ()))
+    texts = ["".join(text for text, _ in line) for line in lines]
+    if texts:
+        print_lines(texts, err=err)
+    return view
 
 
 def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, document: object = None) -> None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import ClassVar, NamedTuple
 
+from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.feature import Hooks
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.host_network import HostNetwork
@@ -64,6 +65,13 @@ class HostPlan(NamedTuple):
     """The last attempt to apply each host setting, by the setting's class."""
 
 
+class SwitchAccess(NamedTuple):
+    """The functions with which a plan reads the connections of this host's switch."""
+
+    read_names: Callable[[], HostNames]
+    appctl: Callable[..., str]
+
+
 class HostChange(NamedTuple):
     """A change of a stored topology, as one host sees it before the change is made."""
 
@@ -71,6 +79,7 @@ class HostChange(NamedTuple):
     after: Stored | None
     """The proposed topology with the future addresses of its VMs, or None if the topology is destroyed."""
     loop: LoopHandle
+    switch: SwitchAccess | None = None
 
 
 class ResourcePlan(NamedTuple):
@@ -106,6 +115,9 @@ class PlanHooks(Hooks):
 
     interruptions: Callable[[HostChange], Iterable[InterruptionView]] = lambda _: ()
     """Yield the traffic that a change interrupts. Every host runs this hook, and equal entries are merged."""
+
+    may_cut: Callable[[HostChange], bool] = lambda _: False
+    """Check whether a change may cut connections, so that a host that gives no answer must be named."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
     """This hook lists how applying the topology would change the feature's resources.

@@ -29,7 +29,7 @@ from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
-from vswitchctl.planning.feature_hooks import HostChange, HostCheck, HostPlan, PlanHooks
+from vswitchctl.planning.feature_hooks import HostChange, HostCheck, HostPlan, PlanHooks, SwitchAccess
 from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.proposal import (
@@ -54,6 +54,7 @@ from vswitchctl.planning.refuse_uplinks import (
 )
 from vswitchctl.planning.remote import RemotePlanner
 from vswitchctl.planning.requests import ChangeRequest
+from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import (
     disconnected_vm_warnings,
@@ -125,7 +126,9 @@ class Planner:
         loop: LoopHandle,
         apps: Sequence[App],
         read_basis: Callable[[str], Basis],
+        switch: SwitchAccess | None = None,
     ) -> None:
+        self._switch = switch
         self._read_including = read_including
         self._read_basis = read_basis
         self._loop = loop
@@ -220,11 +223,14 @@ class Planner:
         return view if stored is None else self._with_interruptions(view, stored, renumbered)
 
     def _with_interruptions(self, view: PlanView, before: Stored, after: Stored | None) -> PlanView:
-        change = HostChange(before, after, self._loop)
-        interruptions = list(view.interruptions)
+        change = HostChange(before, after, self._loop, self._switch)
+        interruptions = list(Rewiring(before, after).interruptions())
         for hooks in self._features:
             interruptions += hooks.interruptions(change)
-        return view.model_copy(update={"interruptions": merge_interruptions(interruptions)})
+        may_cut = any(hooks.may_cut(change) for hooks in self._features)
+        return view.model_copy(
+            update={"interruptions": merge_interruptions(interruptions), "may_cut_connections": may_cut}
+        )
 
     def _local_part(self, topology: Topology, candidate: Stored) -> Topology:
         return self._local_parts(topology, self._loop.host, candidate.home)

@@ -12,7 +12,7 @@ from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption,
 from vswitchctl.cli.common.output import note_line, print_text, require_consent, warning_line
 from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, TopologyArgument, exit_with_plan
-from vswitchctl.cli.plan import VerboseOption, show_plan
+from vswitchctl.cli.plan import VerboseOption, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
@@ -116,13 +116,19 @@ def add(
             )
         if dry_run:
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
+        plan = None
         if is_first:
-            show_plan(plan_policy_change(client, stored, change), err=json, verbose=verbose)
+            plan = plan_policy_change(client, stored, change)
+            show_plan(plan, err=json, verbose=verbose)
             require_consent("Add the rule?", yes)
+        elif rule.action != "allow":
+            plan = announce_interruptions(
+                lambda: plan_policy_change(client, stored, change, impact=False), err=json
+            )
         operation = client.change_policy(topology, change, expected_generation=generation)
         if not json:
             print_text(f"added rule {number} to ACL {name}: {action} {direction} {rule_words(rule)}")
-        finish(client, operation, timeout if wait else None, json)
+        finish(client, operation, timeout if wait else None, json, plan)
     if not json:
         note_line("add the rule to your topology file too, or the next apply of that file will remove it")
 

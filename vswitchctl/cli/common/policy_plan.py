@@ -17,11 +17,19 @@ def read_current(client: Client, topology: str) -> tuple[int, TopologyDocument]:
     return generation, client.generation(topology, generation)
 
 
-def plan_policy_change(client: Client, stored: TopologyDocument, change: PolicyChange) -> PlanView:
+def plan_policy_change(
+    client: Client, stored: TopologyDocument, change: PolicyChange, *, impact: bool = True
+) -> PlanView:
     """Return the changes that setting or removing one ACL or group would cause."""
     prefix = f"{change.entity}/"
     sources = {key: place for key, place in stored.sources.items() if not f"{key}/".startswith(prefix)}
     if change.value is not None:
         sources |= change.sources
     changed = stored.model_copy(update={"topology": change.applied(stored.topology), "sources": sources})
-    return client.plan(changed, impact=True)
+    return client.plan(changed, impact=impact)
+
+
+def plan_current_policy(client: Client, topology: str, change: PolicyChange) -> PlanView:
+    """Return the plan of a change to the current generation, without the details of its impact."""
+    _, stored = read_current(client, topology)
+    return plan_policy_change(client, stored, change, impact=False)

@@ -8,6 +8,7 @@ from enum import StrEnum
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
+from vswitchctl.text.plurals import counted
 
 
 class InterruptionKind(StrEnum):
@@ -22,7 +23,7 @@ class InterruptionKind(StrEnum):
 
 
 class CutConnection(View):
-    """An open connection, with the addresses and ports that its client uses."""
+    """An open connection, with the client's and the server's own addresses and ports, even across NAT."""
 
     protocol: str
     source: str
@@ -38,7 +39,7 @@ class InterruptionView(View):
     kind: str = Field(
         description=(
             f"One of {', '.join(InterruptionKind)}. The kind 'unknown' means that the change may cut "
-            "connections that could not be counted."
+            "connections, but that this is not certain."
         )
     )
     entity: str = Field("", description="The object whose change is the cause, such as 'routers/edge'.")
@@ -48,17 +49,33 @@ class InterruptionView(View):
     message: str = Field(
         description="What the change does, such as 'cuts 12 open connections from web1 to db1:5432'."
     )
-    count: int = Field(0, description="For the kind 'connections', the number of connections that are cut.")
+    route: str = Field("", description="The ends of the listed connections, as in 'from web1 to db1:5432'.")
+    count: int = Field(0, description="The number of listed connections.")
     connections: tuple[CutConnection, ...] = Field(
-        (), description="The connections that are cut. A long list is shorter than `count`."
+        (), description="The connections that are cut, or that may be cut if the kind is 'unknown'."
     )
 
 
+def describe_cut(kind: str, count: int, route: str) -> str:
+    """Return the message of an entry that lists connections."""
+    verb = "cuts" if kind == InterruptionKind.CONNECTIONS else "may cut"
+    return f"{verb} {counted(count, 'open connection')} {route}"
+
+
 def merge_interruptions(interruptions: Iterable[InterruptionView]) -> tuple[InterruptionView, ...]:
-    """Merge the entries that several hosts have reported."""
+    """Merge the entries of several hosts. A connection between two hosts counts once."""
     merged: dict[tuple[object, ...], InterruptionView] = {}
     for entry in interruptions:
-        key = entry.kind, entry.entity, entry.endpoints, entry.addresses, entry.message
-        first = merged.get(key, entry)
-        merged[key] = first.model_copy(update={"hosts": tuple(sorted({*first.hosts, *entry.hosts}))})
-    return tuple(merged.values())
+        key = entry.kind, entry.entity, entry.endpoints, entry.addresses, entry.route or entry.message
+        merged[key] = _merge(merged[key], entry) if key in merged else entry
+    return tuple(sorted(merged.values(), key=lambda entry: entry.kind == InterruptionKind.UNKNOWN))
+
+
+def _merge(first: InterruptionView, second: InterruptionView) -> InterruptionView:
+    update: dict[str, object] = {"hosts": tuple(sorted({*first.hosts, *second.hosts}))}
+    if first.route:
+        connections = tuple(dict.fromkeys((*first.connections, *second.connections)))
+        update["connections"] = connections
+        update["count"] = len(connections)
+        update["message"] = describe_cut(first.kind, len(connections), first.route)
+    return first.model_copy(update=update)

@@ -400,6 +400,9 @@ class PlanView(WithWarnings):
     interruptions: tuple[InterruptionView, ...] = Field(
         (), description="The traffic that the change stops or pauses, including open connections."
     )
+    may_cut_connections: bool = Field(
+        False, description="True if the change can cut connections, so that the hosts were asked for theirs."
+    )
     foreign: tuple[str, ...] = Field(
         (),
         description=(

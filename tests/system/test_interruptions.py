@@ -1,0 +1,217 @@
+"""A plan announces exactly the open connections that its change cuts."""
+
+from __future__ import annotations
+
+import select
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.outsiders import outsider
+from tests.support.traffic.frames import socket_in
+from vswitchctl.runtime.time_scale import scaled
+
+pytestmark = pytest.mark.both_datapaths
+
+SITE = """
+name: cuts
+tenants: [red, blue]
+networks:
+  front: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+  back: {tenant: red, subnets: 10.2.0.0/24, gateway: 10.2.0.1}
+  wan: {tenant: red, subnets: 198.51.100.0/24, gateway: 198.51.100.2}
+  other: {tenant: blue, subnets: 10.1.0.0/24}
+routers:
+  edge:
+    tenant: red
+    outside: wan
+    nat: 198.51.100.10
+    routes: [{to: default, via: 198.51.100.1}]
+    floating: {198.51.100.20: "app1:eth0"}
+    forwards: [{port: 2222, to: "db1:eth0:22"}]
+    networks: [front, back]
+groups:
+  clients: {addresses: [10.1.0.0/24]}
+acls:
+  database:
+    - {direction: in, action: allow, protocol: tcp, ports: 5432, from: {group: clients}}
+    - {direction: in, action: allow, protocol: tcp, ports: 22}
+  tracked: [{direction: in, action: allow}]
+  closed: [{direction: in, action: deny}]
+nodes:
+  br-one: {kind: bridge}
+  br-two: {kind: bridge}
+  br-far: {kind: bridge}
+  br-spare: {kind: bridge}
+  wan-out: {kind: uplink, interface: wan-out, network: wan, bridge: br-one}
+  web1: {kind: namespace, tenant: red, bridge: br-one, interfaces: {eth0: {network: front, ip: 10.1.0.11/24}}}
+  app1: {kind: namespace, tenant: red, bridge: br-one, interfaces: {eth0: {network: front, ip: 10.1.0.12/24}}}
+  db1:
+    {kind: namespace, tenant: red, bridge: br-two,
+     interfaces: {eth0: {network: back, ip: 10.2.0.11/24, acls: database}}}
+  blue1:
+    {kind: namespace, tenant: blue, bridge: br-one,
+     interfaces: {eth0: {network: other, ip: 10.1.0.11/24, acls: tracked}}}
+  blue2:
+    {kind: namespace, tenant: blue, bridge: br-far, interfaces: {eth0: {network: other, ip: 10.1.0.12/24}}}
+links:
+  - {ends: [br-one, br-two]}
+  - {ends: [br-one, br-far]}
+"""
+
+# The client, the address and port that it connects to, the server, and the server's own port.
+PATHS = {
+    "routed": ("web1", "10.2.0.11", 5432, "db1", 5432),
+    "untracked": ("web1", "10.1.0.12", 8080, "app1", 8080),
+    "nat": ("web1", "198.51.100.1", 443, "isp", 443),
+    "floating": ("isp", "198.51.100.20", 80, "app1", 80),
+    "forward": ("isp", "198.51.100.10", 2222, "db1", 22),
+    "bystander": ("blue1", "10.1.0.12", 7000, "blue2", 7000),
+}
+
+
+class Case(NamedTuple):
+    """An edit, the paths that are announced as cut, those that may be cut, and the other kinds announced."""
+
+    old: str
+    new: str
+    cut: str = ""
+    unknown: str = ""
+    kinds: str = ""
+
+
+CASES = {
+    "revoked rule": Case("ports: 5432", "ports: 5433", "routed"),
+    "narrowed group": Case("addresses: [10.1.0.0/24]", "addresses: [10.1.0.99/32]", "routed"),
+    "added rule": Case("  tracked:", "    - {direction: in, action: allow, protocol: udp}\n  tracked:"),
+    "first ACL": Case(
+        "10.1.0.12/24}}}\n  db1", "10.1.0.12/24, acls: closed}}}\n  db1", "floating", "untracked"
+    ),
+    "new NAT address": Case("nat: 198.51.100.10", "nat: 198.51.100.11", "nat forward"),
+    "new floating IP": Case("198.51.100.20", "198.51.100.21", "floating"),
+    "removed forward": Case("port: 2222", "port: 2223", "forward"),
+    "removed link": Case("[br-one, br-far]", "[br-spare, br-far]", "bystander", "nat floating forward"),
+    "unrouted network": Case(
+        'forwards: [{port: 2222, to: "db1:eth0:22"}]\n    networks: [front, back]',
+        "networks: [front]\n  inner: {tenant: red, networks: [back]}",
+        "routed forward",
+        "nat floating",
+    ),
+    "new address": Case("10.2.0.11/24", "10.2.0.12/24", "routed forward"),
+    "renamed ACL": Case("database", "postgres"),
+    "renamed group": Case("clients", "callers"),
+    "renamed namespace": Case("web1", "web9", "routed nat", "untracked", "recreated"),
+    "renamed bridge": Case("br-two", "br-new", kinds="recreated"),
+    "renamed network": Case("back", "rear", unknown="nat floating forward", kinds="recreated"),
+    "renamed tenant": Case("red", "green", unknown="nat floating forward", kinds="recreated"),
+    "renamed router": Case("edge", "border", unknown="nat floating forward"),
+}
+
+
+class Held(NamedTuple):
+    client: socket.socket
+    server: socket.socket
+    identity: tuple[Any, ...]
+
+
+def hold(cleanup: ExitStack, path: str) -> Held:
+    client_name, address, port, server_name, own_port = PATHS[path]
+    client = cleanup.enter_context(socket_in(client_name, socket.AF_INET, socket.SOCK_STREAM))
+    with socket_in(server_name, socket.AF_INET, socket.SOCK_STREAM) as listener:
+        listener.bind(("", own_port))
+        listener.listen()
+        listener.settimeout(scaled(20))
+        client.settimeout(scaled(20))
+        client.connect((address, port))
+        server = cleanup.enter_context(listener.accept()[0])
+    client.sendall(b"?")
+    assert server.recv(1) == b"?"
+    return Held(client, server, (*client.getsockname(), *server.getsockname()))
+
+
+def survivors(held: dict[str, Held], expected: set[str]) -> set[str]:
+    """Return the connections that carry a byte in both directions. Wait longer for the expected ones."""
+    for connection in held.values():
+        with suppress(OSError):
+            connection.client.send(b"!")
+    waiting = {connection.server: name for name, connection in held.items()}
+    alive = set[str]()
+    started = time.monotonic()
+    while waiting and time.monotonic() - started < scaled(1.5 if expected <= alive else 15):
+        for ready in select.select(list(waiting), [], [], 0.1)[0]:
+            name = waiting.pop(ready)
+            with suppress(OSError):
+                if ready.recv(1) != b"!":
+                    continue
+                if ready is held[name].client:
+                    alive.add(name)
+                else:
+                    ready.send(b"!")
+                    waiting[held[name].client] = name
+    return alive
+
+
+def listed(reply: dict[str, Any], kind: str, held: dict[str, Held]) -> set[str]:
+    names = {connection.identity: name for name, connection in held.items()}
+    found = set[str]()
+    for entry in reply.get("interruptions", ()):
+        for one in entry["connections"] if entry["kind"] == kind else ():
+            found.add(names[one["source"], one["source_port"], one["destination"], one["destination_port"]])
+    return found
+
+
+@pytest.fixture
+def held(stack: Stack, tmp_path: Path) -> Iterator[dict[str, Held]]:
+    with ExitStack() as cleanup:
+        cleanup.enter_context(outsider("isp", "wan-out", "198.51.100.1/24"))
+        (tmp_path / "site.yaml").write_text(SITE)
+        stack.apply(tmp_path / "site.yaml")
+        yield {path: hold(cleanup, path) for path in PATHS}
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, id=name.replace(" ", "-")) for name in CASES])
+def test_the_plan_announces_the_connections_that_are_cut(
+    name: str, stack: Stack, held: dict[str, Held], tmp_path: Path
+) -> None:
+    case = CASES[name]
+    file = tmp_path / "site.yaml"
+    file.write_text(SITE.replace(case.old, case.new))
+    reply = stack.json("apply", str(file), "--yes")
+    entries = reply.get("interruptions", ())
+    cut = listed(reply, "connections", held)
+    unknown = listed(reply, "unknown", held)
+    unlisted = {
+        end
+        for entry in entries
+        if entry["kind"] == "unknown" and not entry["route"]
+        for end in entry["endpoints"]
+    }
+    if "untracked" in case.unknown:
+        assert unlisted & {"web1:eth0", "app1:eth0"}
+        unknown.add("untracked")
+    alive = survivors(held, held.keys() - cut - unknown)
+    assert cut <= held.keys() - alive <= cut | unknown
+    assert cut == set(case.cut.split())
+    assert unknown == set(case.unknown.split())
+    assert set(case.kinds.split()) == {entry["kind"] for entry in entries} & {"recreated", "unplugged"}
+
+
+@pytest.mark.default
+def test_every_command_announces_its_cuts(stack: Stack, held: dict[str, Held], tmp_path: Path) -> None:
+    acl = tmp_path / "acl.yaml"
+    acl.write_text("[{direction: in, action: allow, protocol: tcp, ports: 22}]")
+    assert "cuts 1 open connection from web1 to db1:5432" in stack.cli(
+        "acl", "set", "cuts", "database", str(acl)
+    )
+    removed = stack.json("node", "remove", "cuts", "blue2")
+    assert listed(removed, "connections", held) == {"bystander"}
+    assert "unplugs blue2 from network 'other'" in [entry["message"] for entry in removed["interruptions"]]
+    assert survivors(held, held.keys() - {"routed", "bystander"}) == held.keys() - {"routed", "bystander"}
+    destroyed = stack.json("destroy", "cuts", "--yes")
+    assert listed(destroyed, "connections", held) >= {"nat", "floating", "forward"}

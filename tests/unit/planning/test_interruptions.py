@@ -1,0 +1,54 @@
+"""The interruptions of several hosts form one list, which names the hosts that were not asked."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from vswitchctl.api.plan_all_hosts import _plan_from_reply
+from vswitchctl.errors import Unreachable
+from vswitchctl.model.views.interruptions import CutConnection, InterruptionView, describe_cut
+from vswitchctl.model.views.plan import PlanView
+
+EMPTY = PlanView(topology="shop", generation=1, changes=())
+ROUTE = "from web1 to db1:5432"
+
+
+def plan_that_cuts(host: str, *ports: int) -> PlanView:
+    connections = tuple(
+        CutConnection(
+            protocol="tcp", source="10.1.0.1", source_port=port, destination="10.2.0.1", destination_port=5432
+        )
+        for port in ports
+    )
+    message = describe_cut("connections", len(ports), ROUTE)
+    entry = InterruptionView(
+        kind="connections",
+        hosts=(host,),
+        route=ROUTE,
+        count=len(ports),
+        connections=connections,
+        message=message,
+    )
+    return EMPTY.model_copy(update={"interruptions": (entry,)})
+
+
+def test_a_connection_that_two_hosts_track_counts_once() -> None:
+    (entry,) = plan_that_cuts("hv1", 40000, 40001).beside(plan_that_cuts("hv2", 40001, 40002)).interruptions
+    assert entry.message == "cuts 3 open connections from web1 to db1:5432"
+    assert entry.hosts == ("hv1", "hv2")
+
+
+@pytest.mark.parametrize("may_cut", [True, False])
+def test_a_silent_or_older_host_is_named_if_the_change_can_cut(may_cut: bool) -> None:
+    here = EMPTY.model_copy(update={"may_cut_connections": may_cut})
+    older = PlanView.model_validate_json(json.dumps({"topology": "shop", "generation": 1, "changes": []}))
+    current = PlanView.model_validate_json(EMPTY.model_dump_json())
+    merged = here.beside(
+        _plan_from_reply("hv2", Unreachable("no answer"), here),
+        _plan_from_reply("hv3", [older], here),
+        _plan_from_reply("hv4", [current], here),
+    )
+    named = [(entry.kind, entry.hosts) for entry in merged.interruptions]
+    assert named == ([("unknown", ("hv2",)), ("unknown", ("hv3",))] if may_cut else [])

@@ -1,0 +1,174 @@
+"""Decide which open connections a change would cut.
+
+The rules and the translations are checked by the functions that end connections after the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from typing import Final
+
+from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
+from vswitchctl.features.conntrack.outdated_translations import Translations, translations
+from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
+from vswitchctl.model.document.topology import Expect
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
+from vswitchctl.model.state.intent import Stored, zone_entity
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.rewiring import Rewiring
+from vswitchctl.topology.queries.number_holders import holder_of
+
+FIRST_CLIENT_PORT: Final = 32768
+"""The ports tell the switch which side began a connection that it has not seen. See `CLIENT_PORTS`."""
+
+MAX_PATHS: Final = 200
+"""A host decides at most this many combinations of a client, a server and a port."""
+
+_Path = tuple[str, str, str, int]
+"""A client, a server, a protocol and a port."""
+
+
+def keeps_zone(before: Stored, after: Stored, user: str, successor: str) -> bool:
+    """Check whether an interface or a router keeps its conntrack entries."""
+    if user not in before.zones or before.zones[user] != after.zones.get(successor):
+        return False
+    former = holder_of(before.topology, zone_entity(user))
+    return holder_of(after.topology, zone_entity(successor)).continues(former)
+
+
+class Verdicts:
+    """Sorts connections into those that are `cut`, those that are `doubtful`, and the rest."""
+
+    def __init__(
+        self, before: Stored, after: Stored | None, rewiring: Rewiring, connections: Sequence[OpenConnection]
+    ) -> None:
+        self._before = before
+        self._after = after
+        self._rewiring = rewiring
+        self._kept: dict[str, bool] = {}
+        self.cut: dict[Sockets, OpenConnection] = {}
+        self.doubtful: dict[Sockets, OpenConnection] = {}
+        for connection in connections:
+            if self._loses_end(connection) or self._loses_translation(connection):
+                self.cut.setdefault(connection.sockets, connection)
+        self._check_rules(self._remaining(connections))
+        self._check_paths(self._remaining(connections))
+        self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
+
+    def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
+        return [connection for connection in connections if connection.sockets not in self.cut]
+
+    def _loses_end(self, connection: OpenConnection) -> bool:
+        sockets = connection.sockets
+        sides = (connection.client, sockets.source), (connection.server, sockets.destination)
+        return any(end and self._rewiring.loses_address(end, address) for end, address in sides)
+
+    @cached_property
+    def _translations(self) -> dict[str, Translations | None]:
+        rewiring = self._rewiring
+        return {
+            name: translations(rewiring.new, rewiring.router_after(name) or "")
+            for name in rewiring.old.routers
+        }
+
+    def _loses_translation(self, connection: OpenConnection) -> bool:
+        router = connection.router
+        if not router or not connection.entry.translated:
+            return False
+        rules = self._translations[router]
+        if rules is None or not rules.has(connection.entry):
+            return True
+        successor = Section.ROUTERS.id(self._rewiring.router_after(router) or "")
+        if not self._keeps_zone(Section.ROUTERS.id(router), successor):
+            # The client's next packet may restore the same translation, unless the server sends first.
+            self.doubtful[connection.sockets] = connection
+        return False
+
+    def _keeps_zone(self, user: str, successor: str) -> bool:
+        if user not in self._kept:
+            self._kept[user] = self._after is not None and keeps_zone(
+                self._before, self._after, user, successor
+            )
+        return self._kept[user]
+
+    def _check_rules(self, connections: Sequence[OpenConnection]) -> None:
+        """Cut each connection whose every reading the new ACLs of one of its interfaces deny."""
+        zones: dict[str, int] = {}
+        questions: list[tuple[OpenConnection, list[Connection]]] = []
+        for connection in connections:
+            for end, mark in ((connection.client, FROM_PORT), (connection.server, 0)):
+                settings = self._rewiring.settings_after(end) if end else None
+                if settings is None or not settings.enforced_acls:
+                    continue
+                successor = self._rewiring.successor(end) or end
+                zone = zones.setdefault(successor, len(zones))
+                if not self._keeps_zone(end, successor):
+                    questions.append((connection, _guessed_readings(connection.sockets, zone, mark)))
+                elif end == connection.end:
+                    questions.append((connection, [connection.entry._replace(zone=zone)]))
+        ends = {zone: end for end, zone in zones.items()}
+        asked = [reading for _, readings in questions for reading in readings]
+        denied = set(find_revoked_connections(self._rewiring.new, ends, asked))
+        for connection, readings in questions:
+            if denied.issuperset(readings):
+                self.cut.setdefault(connection.sockets, connection)
+
+    def _check_paths(self, connections: Sequence[OpenConnection]) -> None:
+        """Cut the connections whose endpoints are certainly connected before the change, but not after it."""
+        rewiring = self._rewiring
+        by_path: dict[_Path, list[OpenConnection]] = {}
+        for connection in connections:
+            sockets = connection.sockets
+            if rewiring.disturbed.isdisjoint((connection.client, connection.server)):
+                continue
+            path = connection.client, connection.server, sockets.protocol, sockets.destination_port
+            is_decidable = (
+                connection.client and connection.server and sockets.protocol in ("tcp", "udp", "sctp")
+            )
+            if is_decidable and not connection.router and (path in by_path or len(by_path) < MAX_PATHS):
+                by_path.setdefault(path, []).append(connection)
+            elif self._may_lose_path(connection.client) or self._may_lose_path(connection.server):
+                self.doubtful[sockets] = connection
+        if not by_path:
+            return
+        successors = [
+            (rewiring.successor(client) or "", rewiring.successor(server) or "", protocol, port)
+            for client, server, protocol, port in by_path
+        ]
+        outcomes = zip(_decide(rewiring.old, list(by_path)), _decide(rewiring.new, successors), strict=True)
+        for found, (old, new) in zip(by_path.values(), outcomes, strict=True):
+            if new != "holds":
+                verdict = self.cut if (old, new) == ("holds", "broken") else self.doubtful
+                verdict.update({connection.sockets: connection for connection in found})
+
+    def _may_lose_path(self, end: str) -> bool:
+        rewiring = self._rewiring
+        return bool(end) and (
+            rewiring.interfaces[end].network in rewiring.rerouted or rewiring.changes_network(end)
+        )
+
+
+def _guessed_readings(sockets: Sockets, zone: int, mark: int) -> list[Connection]:
+    """Return the ways in which the switch may read a connection whose beginning it has not seen."""
+    forward = Ends(sockets.source, sockets.destination, sockets.source_port, sockets.destination_port)
+    backward = Ends(sockets.destination, sockets.source, sockets.destination_port, sockets.source_port)
+    as_opened = Connection(sockets.protocol, forward, backward, zone, mark=mark)
+    as_reversed = Connection(sockets.protocol, backward, forward, zone, mark=mark ^ FROM_PORT)
+    is_high_client = sockets.source_port >= FIRST_CLIENT_PORT
+    if sockets.protocol != "tcp" or is_high_client == (sockets.destination_port >= FIRST_CLIENT_PORT):
+        return [as_opened, as_reversed]
+    return [as_opened if is_high_client else as_reversed]
+
+
+def _decide(topology: Topology, paths: Sequence[_Path]) -> list[str]:
+    """Return the status of the assertion `always` for each path."""
+    assertions = [
+        {"from": {"interface": client}, "to": {"interface": server}, "protocol": protocol, "ports": [port]}
+        for client, server, protocol, port in paths
+    ]
+    expect = Expect.model_validate({"always": assertions})
+    outcomes = decide_assertions(topology.model_copy(update={"expect": expect}))
+    return [outcome.status for outcome in outcomes.values()]

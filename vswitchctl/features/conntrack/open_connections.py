@@ -1,0 +1,147 @@
+"""Read the open connections of a topology on this host, and find the interfaces at both of their ends."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import islice
+from typing import Final, NamedTuple
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.drivers.conntrack.dump import dump_connections
+from vswitchctl.drivers.conntrack.select import is_open
+from vswitchctl.features.conntrack.views import PROTOCOLS_WITH_PORTS
+from vswitchctl.features.conntrack.zone_users import Translates, translating_routers, zone_users
+from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, Ends
+from vswitchctl.model.views.connections import ConnectionQuery
+from vswitchctl.planning.rewiring import Rewiring, addresses_of
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+
+MAX_ENTRIES: Final = 50_000
+"""A plan examines at most this many conntrack entries on each host."""
+
+
+class Sockets(NamedTuple):
+    """The addresses and ports that the client and the server have themselves, whatever NAT does."""
+
+    protocol: str
+    source: str
+    source_port: int
+    destination: str
+    destination_port: int
+
+
+class OpenConnection(NamedTuple):
+    """A conntrack entry with its interfaces. `client` or `server` is empty for an undeclared system.
+
+    The entry is in the zone of either the interface `end` or the NAT router `router`.
+    """
+
+    entry: Connection
+    sockets: Sockets
+    client: str
+    server: str
+    end: str = ""
+    router: str = ""
+
+
+def _sockets(protocol: str, ends: Ends) -> Sockets:
+    return Sockets(protocol, ends.source, ends.source_port, ends.destination, ends.destination_port)
+
+
+def _reversed(protocol: str, ends: Ends) -> Sockets:
+    return Sockets(protocol, ends.destination, ends.destination_port, ends.source, ends.source_port)
+
+
+def _untranslated(entry: Connection) -> Sockets:
+    client = entry.original
+    server = entry.reply
+    return Sockets(entry.protocol, client.source, client.source_port, server.source, server.source_port)
+
+
+class _Peers:
+    """Finds the interface that an address means to another interface, as tenants can share addresses."""
+
+    def __init__(self, rewiring: Rewiring) -> None:
+        self._interfaces = rewiring.interfaces
+        self._by_address = defaultdict[str, list[str]](list)
+        for end, interface in rewiring.interfaces.items():
+            for address in addresses_of(interface):
+                self._by_address[address].append(end)
+        self._routed = defaultdict[str, set[str]](set)
+        for router in rewiring.old.routers.values():
+            networks = {*router.networks, *router.connects, *filter(None, [router.outside])}
+            reached = networks.union(*(self._routed[network] for network in networks))
+            self._routed.update(dict.fromkeys(reached, reached))
+
+    def find(self, end: str, address: str) -> str:
+        network = self._interfaces[end].network
+        candidates = self._by_address.get(address, ())
+        for networks in ((network,), self._routed.get(network, ())):
+            for candidate in candidates:
+                if self._interfaces[candidate].network in networks:
+                    return candidate
+        return ""
+
+
+class OpenConnections:
+    """The open TCP, UDP and SCTP connections of some interfaces and NAT routers on this host.
+
+    The constructor raises Unreachable, NotFound or UserError if they cannot be read.
+    """
+
+    def __init__(
+        self,
+        rewiring: Rewiring,
+        names: HostNames,
+        appctl: Callable[..., str],
+        translates: Translates,
+        ends: Collection[str] | None,
+    ) -> None:
+        """Read the zones of the interfaces `ends`, or of all interfaces, and the zones of the routers."""
+        query = ConnectionQuery(topology=rewiring.old.name)
+        self._rewiring = rewiring
+        self._ends: Mapping[int, str] = {
+            zone: user.end
+            for zone, user in zone_users(names, query).items()
+            if ends is None or user.end in ends
+        }
+        self._routers = translating_routers(names, query, translates)
+        zones = {*self._ends, *self._routers}
+        self._entries: list[Connection] = []
+        for datapath in bridge_by_datapath(names.bridges):
+            dumped = dump_connections(zones, datapath, appctl, parents=True)
+            self._entries += islice((entry for entry in dumped if entry.zone in zones), MAX_ENTRIES)
+        self.is_complete = len(self._entries) < MAX_ENTRIES
+
+    def __iter__(self) -> Iterator[OpenConnection]:
+        entries = [entry.opened for entry in self._entries if self._is_live(entry)]
+        if not entries:
+            return
+        peers = _Peers(self._rewiring)
+        # The zone of an interface has only one side of a translation.
+        behind_nat: dict[Sockets, Sockets] = {}
+        for entry in entries:
+            router = self._routers.get(entry.zone)
+            user = None if router is None else router.user(entry)
+            if user is not None and user.end in self._rewiring.interfaces:
+                sockets = _untranslated(entry)
+                behind_nat[_sockets(entry.protocol, entry.original)] = sockets
+                behind_nat[_reversed(entry.protocol, entry.reply)] = sockets
+                client = peers.find(user.end, sockets.source)
+                server = peers.find(user.end, sockets.destination)
+                yield OpenConnection(entry, sockets, client, server, router=user.router)
+        for entry in entries:
+            end = self._ends.get(entry.zone)
+            if end is None or end not in self._rewiring.interfaces:
+                continue
+            seen = _sockets(entry.protocol, entry.original)
+            sockets = behind_nat.get(seen, seen)
+            if entry.mark & FROM_PORT:
+                yield OpenConnection(entry, sockets, end, peers.find(end, sockets.destination), end)
+            else:
+                yield OpenConnection(entry, sockets, peers.find(end, sockets.source), end, end)
+
+    def _is_live(self, entry: Connection) -> bool:
+        is_blocked = entry.zone in self._ends and entry.mark & (ENDED | ASKED)
+        return not is_blocked and entry.protocol in PROTOCOLS_WITH_PORTS and is_open(entry)

@@ -1,0 +1,182 @@
+"""Name the open connections that a change would cut, and say where that cannot be known."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.conntrack.cut_connections import Verdicts, keeps_zone
+from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
+from vswitchctl.features.conntrack.outdated_translations import translations
+from vswitchctl.features.conntrack.revoked_connections import find_tightened_zones
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.interruptions import (
+    CutConnection,
+    InterruptionKind,
+    InterruptionView,
+    describe_cut,
+)
+from vswitchctl.planning.feature_hooks import HostChange, PlanHooks
+from vswitchctl.planning.rewiring import Rewiring
+from vswitchctl.text.plurals import counted
+from vswitchctl.topology.queries.number_holders import filtered_interfaces
+from vswitchctl.topology.similar_names import list_some
+
+MAX_LISTED: Final = 2_000
+"""A host lists at most this many connections, and only counts the others."""
+
+
+class _Risks:
+    """The interfaces and the routers whose connections a change may cut, on all hosts."""
+
+    def __init__(self, before: Stored, after: Stored | None) -> None:
+        self.rewiring = Rewiring(before, after)
+        self.tightened = _find_tightened(self.rewiring)
+        self.forgetful = set[str]()
+        self.changes_nat = False
+        if after is None or self.rewiring.is_unchanged:
+            return
+        for end in self.rewiring.interfaces:
+            successor = self.rewiring.successor(end) or ""
+            if successor in after.zones and not keeps_zone(before, after, end, successor):
+                self.forgetful.add(end)
+        for name in before.topology.routers:
+            rules = translations(before.topology, name)
+            successor = self.rewiring.router_after(name) or ""
+            is_kept = keeps_zone(before, after, Section.ROUTERS.id(name), Section.ROUTERS.id(successor))
+            if rules is not None and not (is_kept and rules == translations(after.topology, successor)):
+                self.changes_nat = True
+
+    def __bool__(self) -> bool:
+        return bool(self.tightened or self.concern_peers)
+
+    @property
+    def concern_peers(self) -> bool:
+        """Check whether a connection may be cut that only the zone of its other end knows."""
+        return bool(self.forgetful or self.changes_nat or self.rewiring.disturbed)
+
+
+def _find_tightened(rewiring: Rewiring) -> set[str]:
+    """Return the interfaces whose ACLs may deny more after the change."""
+    old = rewiring.old
+    new = rewiring.new
+    loosened = {
+        name: rules
+        for name, rules in new.acls.items()
+        if name in old.acls and rules is not old.acls[name] and _only_allows_more(old.acls[name], rules)
+    }
+    if loosened:
+        old = old.model_copy(update={"acls": {**old.acls, **loosened}})
+    if rewiring.is_unchanged and (old.acls, old.groups) == (new.acls, new.groups):
+        return set()
+    zones = defaultdict[tuple[str, ...], dict[int, str]](dict)
+    for number, (end, filtered) in enumerate(filtered_interfaces(new).items()):
+        if filtered.interface.enforced_acls and old.interface(end) is not None:
+            zones[filtered.interface.acls][number] = end
+    return set(find_tightened_zones(old, new, zones).values())
+
+
+def _only_allows_more(old: Sequence[Rule], new: Sequence[Rule]) -> bool:
+    """Check whether an ACL only gains stateful rules that allow, in directions that it filters already."""
+    directions = {rule.direction for rule in old}
+    kept = 0
+    for rule in new:
+        if kept < len(old) and rule == old[kept]:
+            kept += 1
+        elif rule.action != "allow" or not rule.stateful or rule.direction not in directions:
+            return False
+    return kept == len(old)
+
+
+def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
+    risks = _Risks(change.before, change.after)
+    if not risks:
+        return
+    yield from _untracked(change.before, risks)
+    host = change.loop.host
+    if change.switch is None or not change.before.concerns(host):
+        return
+    try:
+        connections = OpenConnections(
+            risks.rewiring,
+            change.switch.read_names(),
+            change.switch.appctl,
+            change.loop.snapshot().last_pass.desired.answers_for,
+            None if risks.concern_peers else risks.tightened,
+        )
+    except VswitchctlError as error:
+        yield _unknown(f"may cut connections on host '{host}', which cannot list them: {error.message}", host)
+        return
+    verdicts = Verdicts(change.before, change.after, risks.rewiring, list(connections))
+    cut = list(verdicts.cut.values())
+    yield from _describe(risks.rewiring, cut[:MAX_LISTED], host, InterruptionKind.CONNECTIONS)
+    if len(cut) > MAX_LISTED:
+        yield _unknown(f"cuts {counted(len(cut) - MAX_LISTED, 'more connection')} on host '{host}'", host)
+    doubtful = list(verdicts.doubtful.values())
+    yield from _describe(risks.rewiring, doubtful[:MAX_LISTED], host, InterruptionKind.UNKNOWN)
+    if not connections.is_complete or len(doubtful) > MAX_LISTED:
+        yield _unknown(f"may cut more connections on host '{host}', which has too many to examine", host)
+
+
+def _unknown(message: str, host: str) -> InterruptionView:
+    return InterruptionView(kind=InterruptionKind.UNKNOWN, hosts=(host,), message=message)
+
+
+def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
+    """Name the interfaces at risk whose connections the switch does not track, or not all."""
+    rewiring = risks.rewiring
+    stateless = {
+        name for name, rules in rewiring.old.acls.items() if not all(rule.stateful for rule in rules)
+    }
+    ends = []
+    for end in sorted({*risks.tightened, *risks.forgetful, *rewiring.disturbed}):
+        interface = rewiring.interfaces.get(end)
+        if interface is not None and (end not in before.zones or stateless.intersection(interface.acls)):
+            ends.append(end)
+    if ends:
+        names = list_some([rewiring.label(end) for end in ends])
+        yield InterruptionView(
+            kind=InterruptionKind.UNKNOWN,
+            endpoints=tuple(ends),
+            message=f"may cut connections of {names} that are unknown, because only stateful ACLs and NAT "
+            "track connections",
+        )
+
+
+def _describe(
+    rewiring: Rewiring, connections: Iterable[OpenConnection], host: str, kind: InterruptionKind
+) -> Iterator[InterruptionView]:
+    """Yield an entry for each client, server and service."""
+    groups = defaultdict[tuple[str, tuple[str, ...]], list[OpenConnection]](list)
+    for connection in connections:
+        ends = tuple(filter(None, (connection.client, connection.server)))
+        groups[_route(rewiring, connection), ends].append(connection)
+    for (route, ends), found in sorted(groups.items(), key=lambda group: (-len(group[1]), group[0])):
+        yield InterruptionView(
+            kind=kind,
+            endpoints=ends,
+            hosts=(host,),
+            route=route,
+            count=len(found),
+            connections=tuple(CutConnection(**one.sockets._asdict()) for one in found),
+            message=describe_cut(kind, len(found), route),
+        )
+
+
+def _route(rewiring: Rewiring, connection: OpenConnection) -> str:
+    sockets = connection.sockets
+    client = rewiring.label(connection.client) if connection.client else sockets.source
+    server = f"[{sockets.destination}]" if ":" in sockets.destination else sockets.destination
+    if connection.server:
+        server = rewiring.label(connection.server)
+    protocol = "" if sockets.protocol == "tcp" else f" ({sockets.protocol})"
+    return f"from {client} to {server}:{sockets.destination_port}{protocol}"
+
+
+HOOKS = PlanHooks(
+    interruptions=list_interruptions, may_cut=lambda change: bool(_Risks(change.before, change.after))
+)

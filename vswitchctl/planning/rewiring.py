@@ -1,0 +1,333 @@
+"""Find the interfaces that a change unplugs or recreates, and the networks whose paths it may break."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Final
+
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Bridge, EndpointNode, Interface, Namespace, Router, Topology, Uplink, Vm
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.topology.similar_names import list_some
+
+_NO_TOPOLOGY: Final = Topology(name="none")
+
+_Fate = tuple[InterruptionKind, str, str]
+"""The kind, the entity and the message of an interruption. In the message, {} stands for the interfaces."""
+
+
+def addresses_of(interface: Interface) -> set[str]:
+    return set(map(strip_prefix_length, interface.ip))
+
+
+def _linked_nodes(topology: Topology) -> dict[str, str]:
+    """Return the node at the other end of each link, by the name of a link's end."""
+    linked = {}
+    for link in topology.links:
+        first, second = link.ends
+        linked[first] = split_end(second).node
+        linked[second] = split_end(first).node
+    return linked
+
+
+def _is_same(old: object, new: object) -> bool:
+    return old is new or old == new
+
+
+def _loses_route(old: Namespace, new: Namespace) -> bool:
+    return (old.routes, old.default_route) != (new.routes, new.default_route)
+
+
+class Rewiring:
+    """Compares the layout of a stored topology with a proposed one, or with none if it is destroyed.
+
+    A rename is stored as a removal and an addition, so it is recognised by what stays the same.
+    """
+
+    def __init__(self, before: Stored, after: Stored | None) -> None:
+        self.old = before.topology
+        self.new = _NO_TOPOLOGY if after is None else after.topology
+        sections = ("nodes", "links", "networks", "routers")
+        self.is_unchanged = all(_is_same(getattr(self.old, key), getattr(self.new, key)) for key in sections)
+
+    @cached_property
+    def interfaces(self) -> Mapping[str, Interface]:
+        """Return the interfaces that have a link before the change."""
+        return {end: nic for end, nic in self.old.endpoints().items() if end in self._old_links}
+
+    @cached_property
+    def _old_links(self) -> Mapping[str, str]:
+        return _linked_nodes(self.old)
+
+    @cached_property
+    def _new_links(self) -> Mapping[str, str]:
+        return _linked_nodes(self.new)
+
+    @cached_property
+    def _new_nics(self) -> Mapping[tuple[str, str], str]:
+        """Return the interfaces of the VMs after the change, by their domain and their MAC address."""
+        nics = {}
+        for name, node in self.new.nodes.items():
+            if isinstance(node, Vm):
+                nics.update({(node.domain, mac): f"{name}:{mac}" for mac in node.interfaces})
+        return nics
+
+    def successor(self, end: str) -> str | None:
+        """Return the interface through which the sockets of an interface continue, if there is one."""
+        if self.is_unchanged:
+            return end
+        name, interface = split_end(end)
+        old = self.old.nodes[name]
+        new = self.new.nodes.get(name)
+        if isinstance(old, Vm):
+            found = self._new_nics.get((old.domain, interface))
+            return found if found in self._new_links else None
+        if not isinstance(new, EndpointNode) or type(new) is not type(old) or self._changes_host(name):
+            return None
+        if end in self._new_links:
+            return end
+        addresses = addresses_of(self.interfaces[end])
+        for other, settings in new.interfaces.items():
+            if addresses & addresses_of(settings) and f"{name}:{other}" in self._new_links:
+                return f"{name}:{other}"
+        return None
+
+    def _changes_host(self, node: str) -> bool:
+        if not self.old.hosts or not self.new.hosts:
+            return False
+        return placement(self.old).get(node) != placement(self.new).get(node)
+
+    def settings_after(self, end: str) -> Interface | None:
+        successor = self.successor(end)
+        return None if successor is None else self.new.interface(successor)
+
+    def loses_address(self, end: str, address: str) -> bool:
+        """Check whether an interface can no longer use an address."""
+        new = self.settings_after(end)
+        if new is None:
+            return True
+        if address not in addresses_of(self.interfaces[end]) - addresses_of(new):
+            return False
+        return new.port_security or not isinstance(self.old.nodes[split_end(end).node], Vm)
+
+    @cached_property
+    def renamed_networks(self) -> Mapping[str, str]:
+        """Return the new name of each network that a new network with the same subnets replaces."""
+        renamed = {}
+        for end, old in self.interfaces.items():
+            new = None if old.network in self.new.networks else self.settings_after(end)
+            if new is None or new.network in self.old.networks:
+                continue
+            if self.old.networks[old.network].subnets == self.new.networks[new.network].subnets:
+                renamed[old.network] = new.network
+        added = {
+            self.new.networks[name].subnets: name
+            for name in self.new.networks.keys() - self.old.networks.keys()
+        }
+        for name in self.old.networks.keys() - self.new.networks.keys():
+            subnets = self.old.networks[name].subnets
+            if subnets in added:
+                renamed.setdefault(name, added[subnets])
+        return renamed
+
+    def _network_after(self, name: str | None) -> str:
+        return self.renamed_networks.get(name, name) if name else ""
+
+    def changes_network(self, end: str) -> bool:
+        """Check whether an interface moves to another network. A renamed network is the same one."""
+        old = self.interfaces[end].network
+        new = self.settings_after(end)
+        return new is not None and new.network != self._network_after(old)
+
+    def router_after(self, name: str) -> str | None:
+        """Return the name that a router has after the change, or None if it is removed."""
+        if name in self.new.routers:
+            return name
+        networks = set(map(self._network_after, self.old.routers[name].networks))
+        for other, router in self.new.routers.items():
+            if other not in self.old.routers and networks.intersection(router.networks):
+                return other
+        return None
+
+    @cached_property
+    def rerouted(self) -> frozenset[str]:
+        """Return the networks whose endpoints may lose a link, a gateway or a route on their way."""
+        if self.is_unchanged:
+            return frozenset()
+        if self._loses_trunk():
+            return frozenset(self.old.networks)
+        networks = set[str]()
+        for name, router in self.old.routers.items():
+            successor = self.router_after(name)
+            if successor is None or not self._keeps_routes(router, self.new.routers[successor]):
+                networks.update(router.networks, router.connects)
+        for name, network in self.old.networks.items():
+            new = self.new.networks.get(self._network_after(name))
+            if new is not None and not set(network.gateway or ()) <= set(new.gateway or ()):
+                networks.add(name)
+        for name, node in self.old.nodes.items():
+            new_node = self.new.nodes.get(name)
+            if (
+                isinstance(node, Namespace)
+                and isinstance(new_node, Namespace)
+                and _loses_route(node, new_node)
+            ):
+                networks.update(interface.network for interface in node.interfaces.values())
+        return frozenset(networks)
+
+    def _keeps_routes(self, old: Router, new: Router) -> bool:
+        networks = set(map(self._network_after, (*old.networks, *old.connects)))
+        routes = {(route.to, route.via) for route in new.routes}
+        return (
+            networks <= {*new.networks, *new.connects}
+            and self._network_after(old.outside) in ("", new.outside)
+            and routes == {(route.to, route.via) for route in old.routes}
+        )
+
+    @cached_property
+    def _renamed_nodes(self) -> Mapping[str, str]:
+        """Return the new name of each bridge, uplink or overlay that a new one of its kind replaces."""
+        added = {
+            name: node
+            for name, node in self.new.nodes.items()
+            if name not in self.old.nodes and not isinstance(node, EndpointNode)
+        }
+        renamed = {}
+        for name, node in self.old.nodes.items():
+            if name in self.new.nodes:
+                continue
+            for new_name, new_node in added.items():
+                is_same_place = placement(self.old).get(name) == placement(self.new).get(new_name)
+                if is_same_place and self._replaces(node, new_node):
+                    renamed[name] = new_name
+                    del added[new_name]
+                    break
+        return renamed
+
+    def _replaces(self, old: object, new: object) -> bool:
+        if not isinstance(old, Uplink) or not isinstance(new, Uplink):
+            return type(old) is type(new)
+        trunk = {self._network_after(network): vlan for network, vlan in old.trunk.items()}
+        is_same_port = (old.interface, self._network_after(old.network)) == (new.interface, new.network or "")
+        return is_same_port and trunk.items() <= new.trunk.items()
+
+    def _node_after(self, end: str) -> str:
+        node = split_end(end).node
+        return self._renamed_nodes.get(node, node)
+
+    def _loses_trunk(self) -> bool:
+        """Check whether a link between two switches goes away, or an uplink stops carrying a network."""
+        for name, node in self.old.nodes.items():
+            if isinstance(node, Uplink) and not self._replaces(
+                node, self.new.nodes.get(self._node_after(name))
+            ):
+                return True
+        if self.old.links is self.new.links:
+            return False
+        remaining = {frozenset(split_end(end).node for end in link.ends) for link in self.new.links}
+        trunks = (link.ends for link in self.old.links if self.interfaces.keys().isdisjoint(link.ends))
+        return any(frozenset(map(self._node_after, ends)) not in remaining for ends in trunks)
+
+    @cached_property
+    def disturbed(self) -> frozenset[str]:
+        """Return the interfaces that may lose connections because of the layout."""
+        if self.is_unchanged:
+            return frozenset()
+        ends = set[str]()
+        for end, interface in self.interfaces.items():
+            loses_address = any(self.loses_address(end, address) for address in addresses_of(interface))
+            is_moved = self.successor(end) is None or self.changes_network(end) or self._changes_bridge(end)
+            if loses_address or is_moved or interface.network in self.rerouted:
+                ends.add(end)
+        return frozenset(ends)
+
+    def _changes_bridge(self, end: str) -> bool:
+        return self._node_after(self._old_links[end]) != self._new_links.get(self.successor(end) or "")
+
+    def interruptions(self) -> Iterator[InterruptionView]:
+        """Yield the interfaces that are unplugged, or that pause because something is recreated."""
+        if self.is_unchanged:
+            return
+        for name, new_name in self._renamed_nodes.items():
+            if isinstance(self.old.nodes[name], Bridge):
+                yield InterruptionView(
+                    kind=InterruptionKind.RECREATED,
+                    entity=Section.NODES.id(name),
+                    message=f"recreates bridge '{name}' as '{new_name}', which pauses the traffic across it",
+                )
+        groups = defaultdict[_Fate, list[str]](list)
+        for end in self.interfaces:
+            fate = self._fate(end)
+            if fate is not None:
+                groups[fate].append(end)
+        for (kind, entity, template), ends in groups.items():
+            addresses = set[str]().union(*(addresses_of(self.interfaces[end]) for end in ends))
+            yield InterruptionView(
+                kind=kind,
+                entity=entity,
+                endpoints=tuple(ends),
+                addresses=tuple(sorted(addresses)),
+                message=template.replace("{}", list_some([self.label(end) for end in ends])),
+            )
+
+    def _fate(self, end: str) -> _Fate | None:
+        """Return the interruption of an interface, if it has one."""
+        network = self.interfaces[end].network
+        entity = Section.NETWORKS.id(network)
+        successor = self.successor(end)
+        node = split_end(end).node
+        if successor is None and not isinstance(self.old.nodes[node], Vm):
+            heir = self._heir(end)
+            if heir:
+                template = f"recreates {{}} as a new namespace '{heir}', without its sockets and processes"
+                return InterruptionKind.RECREATED, Section.NODES.id(node), template
+        if successor is None or self.changes_network(end):
+            return InterruptionKind.UNPLUGGED, entity, f"unplugs {{}} from network '{network}'"
+        return self._pause(end, successor)
+
+    def _pause(self, end: str, successor: str) -> _Fate | None:
+        network = self.interfaces[end].network
+        entity = Section.NETWORKS.id(network)
+        renamed = self.renamed_networks.get(network)
+        if renamed:
+            template = f"recreates network '{network}' as '{renamed}', which pauses the traffic of {{}}"
+            return InterruptionKind.RECREATED, entity, template
+        if self.old.networks[network].tenant != self.new.networks[network].tenant:
+            template = f"recreates network '{network}' for another tenant, which pauses the traffic of {{}}"
+            return InterruptionKind.RECREATED, entity, template
+        if self._old_links[end] != self._new_links[successor]:
+            template = f"replugs {{}} into '{self._new_links[successor]}', which pauses the traffic"
+            return InterruptionKind.RECREATED, Section.NODES.id(self._old_links[end]), template
+        if successor != end:
+            template = f"recreates the port of {{}} as {successor}, which pauses the traffic"
+            return InterruptionKind.RECREATED, Section.INTERFACES.id(end), template
+        return None
+
+    def _heir(self, end: str) -> str:
+        """Return the new node that takes the place of an interface's node, or '' if there is none."""
+        node = split_end(end).node
+        if node in self.new.nodes:
+            return node if self._changes_host(node) else ""
+        interface = self.interfaces[end]
+        return self._added_nodes.get((interface.network, interface.ip), "") if interface.ip else ""
+
+    @cached_property
+    def _added_nodes(self) -> Mapping[tuple[str, tuple[str, ...]], str]:
+        """Return the new nodes by the network and the addresses of their interfaces."""
+        added = {}
+        for end, interface in self.new.endpoints().items():
+            node = split_end(end).node
+            if node not in self.old.nodes:
+                added[interface.network, interface.ip] = node
+        return added
+
+    def label(self, end: str) -> str:
+        """Return the name of an interface's node, or the full name if the node has several interfaces."""
+        name = split_end(end).node
+        node = self.old.nodes[name]
+        return name if isinstance(node, EndpointNode) and len(node.interfaces) == 1 else end
