@@ -9,10 +9,12 @@ import selectors
 import socket
 import struct
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import IO, Final, NamedTuple, cast
 
@@ -26,13 +28,12 @@ KILL_TIMEOUT: Final = scaled(5.0)
 
 GUARD_COMMAND: Final = (
     *("setpriv", "--pdeathsig", "TERM", "--"),
-    *("timeout", "--foreground", f"--kill-after={KILL_TIMEOUT}", "0"),
+    *(sys.executable, "-I", "-S", str(Path(__file__).with_name("guard.py")), str(KILL_TIMEOUT)),
 )
 """The parent process of tcpdump, which receives SIGTERM if the daemon dies and passes the signal on.
 
 tcpdump itself would lose a parent-death signal. Linux clears that setting when a process changes its user
-(prctl(2)) or enters an AppArmor profile (apparmor_bprm_committing_creds in security/apparmor/lsm.c). The
-duration 0 means no time limit (timeout(1)).
+(prctl(2)) or enters an AppArmor profile (apparmor_bprm_committing_creds in security/apparmor/lsm.c).
 """
 
 RING_BUFFER_KIB: Final = 32 * 1024
