@@ -40,7 +40,7 @@ def site(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Stack:
 
 def find_tcpdump(site: Stack) -> int:
     """Return the PID of the daemon's only tcpdump, which must have dropped its privileges."""
-    guard = run("pgrep", "--parent", str(site.daemon_pid()), "-x", "timeout").strip()
+    guard = run("pgrep", "--parent", str(site.daemon_pid()), "-f", "guard.py").strip()
     return int(run("pgrep", "--parent", guard, "--euid", "tcpdump"))
 
 

@@ -156,7 +156,7 @@ def test_private_addresses_are_looked_up_only_at_a_resolver_that_the_file_names(
 
 
 @pytest.mark.alone
-def test_a_network_at_its_rate_limit_does_not_affect_another(received: list[bytes]) -> None:
+def test_a_network_at_its_rate_limit_does_not_affect_another(received: list[bytes], shared: Stack) -> None:
     received.clear()
     started = time.monotonic()
     codes = exchange("red1", socket.SOCK_DGRAM, *(message(f"q{number}.example") for number in range(4000)))
@@ -165,3 +165,5 @@ def test_a_network_at_its_rate_limit_does_not_affect_another(received: list[byte
     assert set(codes) == {NXDOMAIN, REFUSED}
     queries = (message(f"q{number}.example") for number in range(500))
     assert set(exchange("blue1", socket.SOCK_DGRAM, *queries)) == {NXDOMAIN}
+    (problem,) = until(lambda: json.loads(shared.call("status", "--json").stdout)["problems"], "reported")
+    assert "network red" in problem["reason"] and "refuses queries" in problem["reason"]

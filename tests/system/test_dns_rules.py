@@ -19,6 +19,7 @@ from tests.support.scenarios.changing_resolver import (
     ChangingResolver,
     look_up,
     query,
+    send_queries,
 )
 from tests.support.scenarios.rented_server import (
     FAR4,
@@ -171,6 +172,38 @@ def test_only_the_chain_of_the_question_counts(resolver):
     assert is_blocked("red1", address_of("other.test"))
 
 
+def test_the_target_of_an_srv_record_counts_as_an_alias(resolver):
+    for name in (UPDATES, "other.test"):
+        resolver.records[f"_http._tcp.{name}"] = [f"_http._tcp.{name}. 60 SRV 10 1 80 cdn-of-{name}."]
+    query("red1", SERVICE, "_http._tcp.other.test", "SRV")
+    assert is_blocked("red1", address_of("cdn-of-other.test"))
+    assert query("blue1", SERVICE, f"_http._tcp.{UPDATES}", "TXT").rcode() == dns.rcode.REFUSED
+    for node in ("red1", "blue1"):
+        assert query(node, SERVICE, f"_http._tcp.{UPDATES}", "SRV").answer
+        assert reaches(node, address_of(f"cdn-of-{UPDATES}", node))
+
+
+@pytest.mark.alone
+@pytest.mark.userspace_only
+def test_repeated_lookups_come_from_the_cache_and_none_is_lost(stack, resolver):
+    names = ["listed.example.net", *(f"n{number}.test" for number in range(139))]
+    resolver.records = {name: [f"{name}. 300 A NEW"] for name in names}
+    # After its address has been displaced, only a cached reply can open the listed name again.
+    first = address_of(names[0])
+    resolver.records["many.example.net"] = ["many.example.net. 60 A NEW"] * 500
+    for _ in range(9):
+        look_up("red1", SERVICE, "many.example.net", tcp=True)
+    until(lambda: is_blocked("red1", first), "the address is displaced")
+    resolver.asked.clear()
+
+    assert send_queries("red1", SERVICE, names, rate=300, seconds=25) == [dns.rcode.NOERROR] * 7500
+    assert reaches("red1", first)
+    assert address_of(names[0]) == first and is_blocked("red1", address_of(names[1]))
+    assert sorted(set(resolver.asked)) == sorted(names[1:]) and len(resolver.asked) < 2 * len(names)
+    assert query("red1", SERVICE, names[0]).answer[0].ttl <= 275
+    stack.cli("status")
+
+
 def test_forward_listed_refuses_other_names_without_asking(resolver):
     for tcp in (False, True):
         for kind in ("A", "TXT"):
@@ -243,17 +276,18 @@ def test_the_first_matching_rule_decides(resolver, apply, document):
 
 
 def test_addresses_survive_restarts_and_are_learned_without_the_daemon(stack, resolver):
-    resolver.records[UPDATES] = [f"{UPDATES}. 600 A NEW"]
-    addresses = [address_of(UPDATES)]
+    names = [f"{letter}.example.net" for letter in "abcd"]
+    resolver.records = {name: [f"{name}. 600 A NEW"] for name in names}
+    addresses = [address_of(names[0])]
     stack.kill_daemon()
-    addresses.append(address_of(UPDATES))
+    addresses.append(address_of(names[1]))
     assert all(reaches("red1", address) for address in addresses)
     old_keeper = keeper_pid()
     stack.cli("up")
     until(lambda: keeper_pid() != old_keeper, "the daemon has replaced the keeper")
-    addresses.append(address_of(UPDATES))
+    addresses.append(address_of(names[2]))
     os.kill(int((stack.rundir / "ovs-vswitchd.pid").read_text()), signal.SIGKILL)
-    addresses.append(address_of("blue1.lab.internal", "blue1") and address_of(UPDATES))
+    addresses.append(address_of("blue1.lab.internal", "blue1") and address_of(names[3]))
     until(lambda: all(reaches("red1", address) for address in addresses), "the flows are back")
     stack.ofctl("del-flows", "br-a", "table=48")
     until(lambda: all(reaches("red1", one, seconds=1) for one in addresses), "the keeper has added the flows")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from contextlib import ExitStack, contextmanager, suppress
 from ipaddress import ip_network
 from itertools import count
@@ -43,7 +44,7 @@ class ChangingResolver:
         self.asked.append(name.removesuffix("."))
         reply = dns.message.make_response(query, recursion_available=True)
         for line in self.records.get(name.removesuffix("."), [f"{name} 1 {kind} NEW"] * (kind in POOLS)):
-            owner, ttl, its_kind, value = line.split()
+            owner, ttl, its_kind, value = line.split(maxsplit=3)
             if its_kind in (kind, "CNAME"):
                 value = str(POOLS[kind][next(self._numbers)]) if value == "NEW" else value
                 reply.answer.append(dns.rrset.from_text(owner, int(ttl), "IN", its_kind, value))
@@ -112,3 +113,26 @@ def look_up(namespace, service, name, kind="A", *, tcp=False):
     reply = query(namespace, service, name, kind, tcp=tcp)
     assert reply.rcode() == dns.rcode.NOERROR, reply
     return [record.address for records in reply.answer for record in records if hasattr(record, "address")]
+
+
+def send_queries(namespace, service, names, *, rate, seconds):
+    """Ask for the names in turn without waiting for replies, and return the code of each reply."""
+    requests = [dns.message.make_query(name, "A").to_wire()[2:] for name in names]
+    total = rate * seconds
+    codes = []
+
+    def receive(client):
+        with suppress(TimeoutError):
+            while len(codes) < total:
+                codes.append(client.recv(512)[3] & 15)
+
+    with socket_in(namespace, socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.connect((service, 53))
+        receiver = threading.Thread(target=receive, args=[client])
+        receiver.start()
+        start = time.monotonic()
+        for number in range(total):
+            time.sleep(max(0, start + number / rate - time.monotonic()))
+            client.send(number.to_bytes(2) + requests[number % len(requests)])
+        receiver.join()
+    return codes

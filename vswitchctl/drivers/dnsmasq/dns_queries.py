@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
+import re
 import struct
 import time
 from collections.abc import Callable
 from typing import Final
 
+from vswitchctl.drivers.dnsmasq.dns_records import OPT, SRV
 from vswitchctl.model.state.dns_rules import LABEL
 
 LOG = logging.getLogger(__name__)
@@ -23,6 +25,9 @@ MAX_QUERY_RATE: Final = 200
 
 Queries that dnsmasq answers from its cache do not count.
 """
+
+CACHED_COST: Final = 0.1
+"""A reply from the relay's own cache counts as this share of a query, because it still takes some work."""
 
 MAX_QUERY_BURST: Final = 1000
 """The burst size of the DNS rate limit: a network may send this many queries at once."""
@@ -43,13 +48,15 @@ _CODE = 0x000F
 _MAX_LABEL_BYTES = 63
 _MAX_NAME_BYTES = 255
 _CLASS_IN = 1
-_TYPE_OPT = 41
 
-_META_TYPES: Final = frozenset({0, _TYPE_OPT, *range(128, 255)})
+_META_TYPES: Final = frozenset({0, OPT, *range(128, 255)})
 """The relay refuses these query types, which include TKEY, TSIG, IXFR and AXFR.
 
 See RFC 6895 section 3.1. The relay treats type 255 (ANY) as a normal lookup.
 """
+
+_SERVICE_NAME: Final = re.compile(r"_[a-z0-9-]+\._(?:tcp|udp|sctp|tls)\.(.+)")
+"""The name of an SRV record, which consists of a service, a protocol and a host name (RFC 2782)."""
 
 _OPT_RECORD: Final = struct.Struct("!BH6xH")
 """The header of an EDNS record: an empty name, the type, six ignored bytes and the data length.
@@ -72,6 +79,14 @@ def has_records(reply: bytes) -> bool:
     """Check whether a reply has the requested records, or asks the client to fetch them over TCP."""
     _, flags, _, answers, *_ = _HEADER.unpack_from(reply)
     return bool(flags & _CODE == NOERROR and (answers or flags & _TRUNCATED))
+
+
+def is_authoritative(reply: bytes) -> bool:
+    return bool(_HEADER.unpack_from(reply)[1] & _AUTHORITATIVE)
+
+
+def is_truncated(reply: bytes) -> bool:
+    return bool(_HEADER.unpack_from(reply)[1] & _TRUNCATED)
 
 
 def is_failure(reply: bytes) -> bool:
@@ -125,6 +140,15 @@ def question_name(request: bytes) -> str:
     return ".".join(labels) if all(map(LABEL.fullmatch, labels)) else ""
 
 
+def names_in_question(request: bytes) -> list[str]:
+    """Return the name of an acceptable query. That of an SRV query is followed by the host name in it."""
+    name = question_name(request)
+    service = _SERVICE_NAME.fullmatch(name)
+    if service and int.from_bytes(_first_question(request)[-4:-2]) == SRV:
+        return [name, service[1]]
+    return [name]
+
+
 def _first_question(request: bytes) -> bytes:
     """Return the name, type and class of the first question, or b"" if the question is malformed."""
     body = request[_HEADER.size :]
@@ -138,7 +162,7 @@ def _first_question(request: bytes) -> bytes:
 
 def _is_edns_record(data: bytes) -> bool:
     length = len(data) - _OPT_RECORD.size
-    return length >= 0 and _OPT_RECORD.unpack_from(data) == (0, _TYPE_OPT, length)
+    return length >= 0 and _OPT_RECORD.unpack_from(data) == (0, OPT, length)
 
 
 class QueryLimit:
@@ -151,17 +175,17 @@ class QueryLimit:
         self._filled_at = clock()
         self._next_warning = self._filled_at
 
-    def charge(self, reply: bytes) -> None:
+    def charge(self, reply: bytes, cost: float = 1.0) -> None:
         """Count a reply that the relay must parse as one more query for each 256 bytes."""
-        self._tokens -= len(reply) // 256
+        self._tokens -= len(reply) // 256 * cost
 
-    def allows_query(self) -> bool:
+    def allows_query(self, cost: float = 1.0) -> bool:
         """Count a DNS query against the network's rate limit, and return whether it is allowed."""
         now = self._clock()
         self._tokens = min(MAX_QUERY_BURST, self._tokens + (now - self._filled_at) * MAX_QUERY_RATE)
         self._filled_at = now
-        if self._tokens >= 1:
-            self._tokens -= 1
+        if self._tokens >= cost:
+            self._tokens -= cost
             return True
         if now >= self._next_warning:
             self._next_warning = now + WARNING_INTERVAL

@@ -12,15 +12,17 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 
 from vswitchctl.drivers.dnsmasq.dns_queries import (
+    CACHED_COST,
+    NXDOMAIN,
     REFUSED,
     SERVFAIL,
     QueryLimit,
     error_reply,
     is_request,
-    question_name,
+    names_in_question,
     refusal_code,
 )
 from vswitchctl.drivers.dnsmasq.dns_resolvers import Resolvers, host_resolvers
@@ -31,7 +33,9 @@ from vswitchctl.drivers.dnsmasq.dns_transport import (
     read_message,
     write_message,
 )
-from vswitchctl.drivers.dnsmasq.instance import RESOLVERS
+from vswitchctl.drivers.dnsmasq.instance import RESOLVERS, Instance
+from vswitchctl.drivers.dnsmasq.private_names import PrivateNames, is_on_this_host, upstream_resolvers
+from vswitchctl.drivers.dnsmasq.reply_cache import ReplyCache
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 
 if TYPE_CHECKING:
@@ -48,6 +52,19 @@ ADDRESS: Final = ("127.0.0.1", 5353)
 MAX_PENDING_QUERIES: Final = 1024
 """If this many queries of one network are waiting for a reply, the relay drops further queries."""
 
+RECEIVE_BUFFER: Final = 1 << 20
+"""The bytes of a socket buffer that holds this many queries while the keeper is busy."""
+
+SO_RCVBUFFORCE: Final = 33
+"""This socket option (asm-generic/socket.h) is not limited by net.core.rmem_max."""
+
+
+class _Servers(NamedTuple):
+    """The resolvers of a network, and those that take the place of a resolver on the host itself."""
+
+    configured: Resolvers
+    remote: Resolvers
+
 
 class Relay(asyncio.DatagramProtocol):
     """A DNS relay that forwards the queries from one namespace to the upstream resolvers."""
@@ -58,12 +75,16 @@ class Relay(asyncio.DatagramProtocol):
         sockets: tuple[socket.socket, socket.socket],
         limit: QueryLimit,
         find_learner: FindLearner,
+        private_names: PrivateNames,
     ) -> None:
+        self._instance = Instance(directory)
+        self._private_names = private_names
+        self._cache = ReplyCache()
         self._find_learner = find_learner
         self._limit = limit
         self._resolvers = directory / RESOLVERS
-        self._udp = Resolvers(ask_by_udp)
-        self._tcp = Resolvers(ask_by_tcp)
+        self._udp = _Servers(Resolvers(ask_by_udp), Resolvers(ask_by_udp))
+        self._tcp = _Servers(Resolvers(ask_by_tcp), Resolvers(ask_by_tcp))
         self._namespace = NETNS_DIR / directory.name
         self._identity = _read_namespace_id(self._namespace)
         self._sockets = sockets
@@ -72,7 +93,9 @@ class Relay(asyncio.DatagramProtocol):
         self._server: asyncio.Server | None = None
 
     @classmethod
-    async def open(cls, directory: Path, limit: QueryLimit, find_learner: FindLearner = lambda: None) -> Self:
+    async def open(
+        cls, directory: Path, limit: QueryLimit, find_learner: FindLearner, private_names: PrivateNames
+    ) -> Self:
         """Start the DNS relay for one dnsmasq instance.
 
         `directory` is the instance's configuration directory, which is named after its network namespace.
@@ -80,7 +103,7 @@ class Relay(asyncio.DatagramProtocol):
         """
         with ThreadPoolExecutor(1) as thread:
             sockets = thread.submit(_bind_sockets, directory.name).result()
-        relay = cls(directory, sockets, limit, find_learner)
+        relay = cls(directory, sockets, limit, find_learner, private_names)
         loop = asyncio.get_running_loop()
         relay._transport, _ = await loop.create_datagram_endpoint(lambda: relay, sock=sockets[0])
         relay._server = await asyncio.start_server(relay._serve_connection, sock=sockets[1])
@@ -100,53 +123,67 @@ class Relay(asyncio.DatagramProtocol):
             query.cancel()
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Handle a UDP query from dnsmasq: refuse it, or forward it in a background task."""
+        """Handle a UDP query from dnsmasq: answer it in a background task."""
         if not is_request(data) or self._transport is None:
             return
-        refusal = self._refusal(data)
-        if refusal:
-            self._transport.sendto(refusal, addr)
-        elif len(self._queries) < MAX_PENDING_QUERIES:
+        if len(self._queries) < MAX_PENDING_QUERIES:
             query = asyncio.ensure_future(self._ask(data, addr))
             self._queries.add(query)
             query.add_done_callback(self._queries.discard)
 
-    def _refusal(self, request: bytes) -> bytes | None:
-        """Return an error reply if a DNS request is not allowed or exceeds the rate limit, else None."""
+    async def _answer(self, request: bytes, servers: _Servers) -> bytes:
+        """Return the reply to a request, as soon as the switch allows the addresses in it."""
         code = refusal_code(request)
-        if code is None and not self._is_unlisted(request) and self._limit.allows_query():
-            return None
-        return error_reply(request, code or REFUSED)
-
-    def _is_unlisted(self, query: bytes) -> bool:
+        if code is not None:
+            return error_reply(request, code)
+        asked = names_in_question(request)
         learner = self._find_learner()
-        return learner is not None and learner.refuses(question_name(query))
-
-    async def _resolve(self, query: bytes, resolvers: Resolvers) -> bytes:
-        """Return the reply to a query, as soon as the switch allows the addresses in it."""
-        reply = await resolvers.resolve(query, self._addresses())
-        if not reply:
-            return server_failure(query)
-        learner = self._find_learner()
-        if learner is None:
-            return reply
-        name = question_name(query)
-        if learner.find_names(name):
-            self._limit.charge(reply)
-            await learner.learn(name, reply)
+        if learner is not None and all(map(learner.refuses, asked)):
+            return error_reply(request, REFUSED)
+        configured = self._resolvers.read_text().split()
+        rules = learner.rules if learner else None
+        self._cache.follow((rules, configured))
+        # In other networks, dnsmasq has the cache.
+        is_cached = servers is self._udp and rules is not None and bool(rules.patterns)
+        reply = self._cache.find(request) if is_cached else None
+        cost = CACHED_COST if reply else 1.0
+        if not self._limit.allows_query(cost):
+            self._instance.report_refused_queries()
+            return error_reply(request, REFUSED)
+        if reply is None:
+            reply = await self._resolve(request, configured, servers) or server_failure(request)
+            if is_cached:
+                self._cache.add(request, reply)
+        await self._learn(asked, reply, cost)
         return reply
 
-    def _addresses(self) -> list[str]:
+    async def _resolve(self, query: bytes, configured: list[str], servers: _Servers) -> bytes | None:
+        """Ask the resolvers, but skip one on the host itself for the names that only the host may know."""
         addresses = []
-        for text in self._resolvers.read_text().split():
-            if text == "host":
-                addresses += host_resolvers()
-            else:
-                addresses.append(text)
-        return addresses
+        for text in configured:
+            addresses += host_resolvers() if text == "host" else [text]
+        remote = [address for address in addresses if not is_on_this_host(address)]
+        if remote == addresses:
+            return await servers.configured.resolve(query, addresses)
+        if not self._private_names.is_asked_for(query):
+            reply = await servers.configured.resolve(query, addresses)
+            if reply is None or not self._private_names.are_revealed_by(reply):
+                return reply
+        if "host" in configured:
+            remote += [address for address in upstream_resolvers() if not is_on_this_host(address)]
+        return await servers.remote.resolve(query, remote) if remote else error_reply(query, NXDOMAIN)
+
+    async def _learn(self, asked: list[str], reply: bytes, cost: float) -> None:
+        learner = self._find_learner()
+        if learner is None:
+            return
+        names = set[str]().union(*map(learner.find_names, asked))
+        if names:
+            self._limit.charge(reply, cost)
+            await learner.learn(asked[0], reply, names)
 
     async def _ask(self, query: bytes, client: Any) -> None:
-        reply = await self._resolve(query, self._udp)
+        reply = await self._answer(query, self._udp)
         if self._transport is not None:
             self._transport.sendto(reply, client)
 
@@ -161,7 +198,7 @@ class Relay(asyncio.DatagramProtocol):
                     request = await read_message(reader)
                     if not is_request(request):
                         return
-                    reply = self._refusal(request) or await self._resolve(request, self._tcp)
+                    reply = await self._answer(request, self._tcp)
                     write_message(writer, reply)
                     await asyncio.wait_for(writer.drain(), TCP_TIMEOUT)
             except (OSError, EOFError):  # Stop if dnsmasq disconnects or the connection times out.
@@ -182,6 +219,7 @@ def _bind_sockets(namespace: str) -> tuple[socket.socket, socket.socket]:
     udp_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     tcp_socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     tcp_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    udp_socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
     for listener in (udp_socket, tcp_socket):
         listener.bind(ADDRESS)
     return udp_socket, tcp_socket

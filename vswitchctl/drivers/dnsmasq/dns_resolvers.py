@@ -174,13 +174,30 @@ def _is_conclusive(reply: bytes) -> bool:
 
 def host_resolvers(file: Path = Path("/etc/resolv.conf")) -> list[str]:
     """Return the resolvers of this host in order. The default is the host itself (resolv.conf(5))."""
-    try:
-        lines = [line.split() for line in file.read_text(errors="replace").splitlines()]
-    except OSError:
-        lines = []
+    return listed_resolvers(file) or ["127.0.0.1"]
+
+
+def listed_resolvers(file: Path) -> list[str]:
+    """Return the servers in a file with the format of resolv.conf(5), which may be missing."""
     addresses = []
-    for words in lines:
+    for words in _read_lines(file):
         if len(words) > 1 and words[0] == "nameserver":
             with suppress(ValueError):  # Ignore an invalid nameserver address, as the C library does.
                 addresses.append(str(ip_address(words[1])))
-    return addresses or ["127.0.0.1"]
+    return addresses
+
+
+def host_search_domains(file: Path = Path("/etc/resolv.conf")) -> list[str]:
+    """Return the search domains of this host. The last line that sets them counts (resolv.conf(5))."""
+    domains = []
+    for words in _read_lines(file):
+        if words[:1] in (["search"], ["domain"]):
+            domains = [word.lower().removesuffix(".") for word in words[1:]]
+    return domains
+
+
+def _read_lines(file: Path) -> list[list[str]]:
+    try:
+        return [line.split() for line in file.read_text(errors="replace").splitlines()]
+    except OSError:
+        return []

@@ -74,6 +74,9 @@ NAME_RULES = "name-rules"
 NAME_PROBLEM = "name-problem"
 """The file with the reason why the DNS relay cannot store learned addresses."""
 
+REFUSED_QUERIES = "refused-queries"
+"""The DNS relay writes this file while the network exceeds its rate limit."""
+
 DEVICE: Final = "eth0"
 """The name of the network interface on which dnsmasq listens inside its namespace.
 
@@ -196,6 +199,12 @@ class Instance:
         except FileNotFoundError:
             return ""
 
+    @property
+    def domains(self) -> list[str]:
+        """Return the domains whose names this dnsmasq resolves itself."""
+        lines = (self._read(SETTINGS) or "").splitlines()
+        return [line.removeprefix("local=").strip("/") for line in lines if line.startswith("local=")]
+
     def read_relay_input(self) -> RelayInput | None:
         """Return the rules of the DNS relay, or None if it only forwards."""
         text = self._read(NAME_RULES)
@@ -225,6 +234,18 @@ class Instance:
                 (self.directory / NAME_PROBLEM).unlink(missing_ok=True)
             elif problem != self.name_problem:
                 self._write(NAME_PROBLEM, problem)
+
+    def has_refused_queries(self, seconds: float) -> bool:
+        """Check whether the network has exceeded its rate limit within this time."""
+        with suppress(FileNotFoundError):
+            return 0 <= time.time() - (self.directory / REFUSED_QUERIES).stat().st_mtime < seconds
+        return False
+
+    def report_refused_queries(self) -> None:
+        """Leave a mark for the daemon's health check, unless the directory is gone or full."""
+        with suppress(OSError):
+            if not self.has_refused_queries(1.0):
+                self._write(REFUSED_QUERIES, "")
 
     def find_replaced_file(self) -> str:
         """Return the program or library that an update has replaced since dnsmasq started, or ''."""

@@ -13,6 +13,7 @@ import os
 import signal
 import sys
 from functools import partial
+from itertools import chain
 from logging.handlers import SysLogHandler
 from pathlib import Path
 from weakref import WeakValueDictionary
@@ -29,6 +30,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
     stop_by_pidfile,
 )
 from vswitchctl.drivers.dnsmasq.name_learners import NameLearners
+from vswitchctl.drivers.dnsmasq.private_names import PrivateNames
 from vswitchctl.drivers.dnsmasq.protection import Guard
 from vswitchctl.drivers.netlink.kernel import raise_file_limit
 from vswitchctl.drivers.netns import NETNS_DIR
@@ -55,6 +57,7 @@ class Keeper:
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
         self._learners = NameLearners(directory)
+        self._private_names = PrivateNames()
         # All DNS relays of a network share one rate limiter.
         # The dictionary holds weak references, so unused rate limiters are removed automatically.
         self._limits = WeakValueDictionary[str, QueryLimit]()
@@ -92,6 +95,8 @@ class Keeper:
             self._changed.clear()
             self._learners.follow()
             by_namespace = {instance.namespace: instance for instance in list_instances(self._directory)}
+            domains = (instance.domains for instance in by_namespace.values())
+            self._private_names.set_domains(chain.from_iterable(domains))
             for name in self._watched.keys() - by_namespace.keys():
                 self._stop_watching(name)
             for name in (self._relays.keys() | self._guards.keys()) - by_namespace.keys():
@@ -179,7 +184,8 @@ class Keeper:
         try:
             limit = self._limits.setdefault(owner, QueryLimit(owner))
             find_learner = partial(self._learners.find, instance)
-            self._relays[instance.namespace] = await Relay.open(instance.directory, limit, find_learner)
+            relay = await Relay.open(instance.directory, limit, find_learner, self._private_names)
+            self._relays[instance.namespace] = relay
             instance.report_relay()
         except (VswitchctlError, OSError) as error:
             self._log.add(f"DNS relay of {owner}", LOG_COMMAND, str(error))

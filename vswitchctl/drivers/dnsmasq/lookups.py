@@ -71,7 +71,7 @@ class Lookups:
         return lookup if lookup is not None and lookup.expires > time.monotonic() else None
 
     def aliased_by(self, name: str) -> set[str]:
-        """Return the names whose CNAME records lead to this name. A client may query it directly."""
+        """Return the names whose CNAME or SRV records lead to this name. A client may query it directly."""
         aliases = [self.get((pattern, f"{name}.")) for pattern in self._shares]
         return {lookup.name for lookup in aliases if lookup}
 

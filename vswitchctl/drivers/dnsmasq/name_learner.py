@@ -96,10 +96,9 @@ class NameLearner:
         is_recorded = name and (self.rules.is_audited or self._lookups.patterns_of(name))
         return self._lookups.aliased_by(name) | ({name} if is_recorded else set())
 
-    async def learn(self, name: str, reply: bytes) -> None:
-        """Store the answers of a reply, and return when the switch allows their addresses."""
+    async def learn(self, name: str, reply: bytes, names: Iterable[str]) -> None:
+        """Store the answers for `name` as those of `names`, and return when the switch allows them."""
         start = time.monotonic() + GRACE_PERIOD
-        names = self.find_names(name)
         answers = list(read_answers(name, reply))
         self._add(Lookup(one, value, start + min(ttl, MAX_TTL)) for one in names for value, ttl in answers)
         # An earlier reply may have had the same addresses, and may still be waiting for their flows.

@@ -23,6 +23,7 @@ from vswitchctl.topology.queries.dhcp import (
     MAX_LABEL_LENGTH,
     MIN_IPV6_PREFIX,
     DhcpKey,
+    domain_of,
     has_default_route,
     interface_dhcp_settings,
     lease_time_of,
@@ -76,7 +77,7 @@ def _check_keys(
                 continue
         if name not in replies:
             replies[name] = NetworkReplies(topology, name, network.mtu)
-        yield from _check_options(path, settings)
+        yield from _check_options(path, settings, domain_of(name, network))
         longest_name = MAX_LABEL_LENGTH if network.libvirt is not None else name_length
         issues = [
             *_check_timers(path, network, settings),
@@ -111,11 +112,11 @@ def _check_subnets(topology: Topology, name: str) -> Iterator[Issue]:
             yield Issue(path, message, f"use {size} subnet, or give the subnet a gateway and a router")
 
 
-def _check_options(path: Path, settings: ClientDhcp) -> Iterator[Issue]:
+def _check_options(path: Path, settings: ClientDhcp, domain: str) -> Iterator[Issue]:
     keys = {option.ROUTES: "routes"} if isinstance(settings, Dhcp) and settings.routes else {}
     if settings.default_route is False:
         keys[option.ROUTER] = "default_route"
-    for inside, number, value in declared_options(settings):
+    for inside, number, value in declared_options(settings, domain):
         place = (*path, *inside)
         try:
             encode_option(number, value)

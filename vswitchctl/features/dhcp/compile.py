@@ -50,6 +50,9 @@ from vswitchctl.topology.queries.dhcp import (
     service_addresses,
 )
 
+_WITHOUT_CACHE = f"cache-size=0\nmax-ttl={MAX_TTL}\ndns-forward-max=500\n"
+"""The settings of a dnsmasq whose relay has the cache. By default, it refuses queries while 150 are open."""
+
 
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
     """Yield one DHCP server location for each local bridge on which a DHCP network has endpoints.
@@ -181,7 +184,7 @@ def _services(
     for network, bridge, namespace in places:
         if network in rules:
             # A reply from the cache of dnsmasq would not pass the relay, which learns the addresses.
-            uncached = f"cache-size=0\nmax-ttl={MAX_TTL}\n" if rules[network].patterns else ""
+            uncached = _WITHOUT_CACHE if rules[network].patterns else ""
             spec = files[namespace]
             services[namespace] = replace(
                 spec, settings=spec.settings + uncached, name_rules=rules[network], bridge=bridge

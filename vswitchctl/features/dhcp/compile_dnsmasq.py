@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.cache import Items
 from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
-from vswitchctl.features.dhcp.reply_options import NetworkReplies
+from vswitchctl.features.dhcp.reply_options import NetworkReplies, search_list
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex, index_nodes
 from vswitchctl.model.entity_id import Section
@@ -201,7 +201,7 @@ class _DnsmasqFiles:
         ipv6_servers = [f"[{server.address}]" for server in addresses if server.subnet.version == 6]
         self.options = _join_lines(
             [
-                f"option6:domain-search,{domains[name]}",
+                f"option6:domain-search,{search_list(options, domains[name])}",
                 f"option6:dns-server,{','.join(ipv6_servers[:MAX_IPV6_LEASES])}" if ipv6_servers else "",
                 *subnet_lines(replies, options, tags),
                 *(line for lines in clients.values() for line in lines),

@@ -10,6 +10,7 @@ from typing import Final
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer, is_applied
+from vswitchctl.drivers.dnsmasq.dns_queries import MAX_QUERY_RATE
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
@@ -26,6 +27,9 @@ from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 """The health check waits this many seconds for a reply, which is long enough for a restart of dnsmasq."""
+
+REFUSALS_REMEMBERED: Final = 60.0
+"""A service counts as degraded for this many seconds after it has refused a query for its rate limit."""
 
 IPV6_START_TIMEOUT: Final = scaled(4.0)
 """The seconds to wait for a new IPv6 address to become usable.
@@ -70,6 +74,20 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
                     f"were looked up: {name_problem}"
                 ),
                 remedy=f"Check that Open vSwitch runs on host {snapshot.host}, and that /run is not full.",
+            )
+        elif not silent and any(
+            Instance(DIRECTORY / port.name).has_refused_queries(REFUSALS_REMEMBERED) for port in ports
+        ):
+            yield view(
+                health=Health.DEGRADED,
+                reason=(
+                    f"the DNS service of network {network} on host {snapshot.host} refuses queries, because "
+                    f"the endpoints send more than {MAX_QUERY_RATE} per second that are not cached"
+                ),
+                remedy=(
+                    "Find the sender with 'vswitchctl capture', or let the endpoints use a resolver of their "
+                    "own."
+                ),
             )
         elif not silent:
             yield view(health=Health.OK)

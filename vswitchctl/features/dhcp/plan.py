@@ -1,14 +1,17 @@
-"""Warn before a topology is applied if this host cannot serve DHCP and DNS."""
+"""Warn before a topology is applied if DHCP and DNS will not work as expected on this host."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
+from vswitchctl.drivers.dnsmasq.dns_resolvers import host_search_domains
 from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.errors import UserError
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import DesiredState
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import PlanHooks
+from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks
 
 
 def service_warnings(topology: str, desired: DesiredState) -> Iterator[WarningView]:
@@ -24,4 +27,24 @@ def service_warnings(topology: str, desired: DesiredState) -> Iterator[WarningVi
             )
 
 
-HOOKS = PlanHooks(host_warnings=lambda plan: service_warnings(plan.stored.topology.name, plan.desired))
+def hidden_domain_warnings(topology: Topology, search_domains: Sequence[str]) -> Iterator[WarningView]:
+    """Yield a warning for each network whose domain takes the place of one that the host searches."""
+    for name, network in topology.networks.items():
+        domain = network.dhcp.domain if network.dhcp else None
+        hidden = [other for other in search_domains if domain and f".{other}".endswith(f".{domain}")]
+        if hidden:
+            yield WarningView(
+                code="search-domain-hidden",
+                entity=Section.NETWORKS.id(name),
+                message=f"the domain {domain} hides the host's search domain {hidden[0]}, so the endpoints "
+                "cannot resolve the other names in it",
+                remedy=f"to let them search that domain, write 'search: {hidden[0]}' instead of 'domain'",
+            )
+
+
+def _warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
+    yield from service_warnings(plan.stored.topology.name, plan.desired)
+    yield from hidden_domain_warnings(plan.stored.topology, host_search_domains())
+
+
+HOOKS = PlanHooks(host_warnings=_warn_about_host)

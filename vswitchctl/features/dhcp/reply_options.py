@@ -73,7 +73,7 @@ class NetworkReplies:
             option.MTU: Encoded(str(self._mtu), 2),
             option.DOMAIN_SEARCH: Encoded(self._domain, len(self._domain) + 2),
             **self._network_options,
-            **(_servable_options(client) if client else {}),
+            **(_servable_options(client, self._domain) if client else {}),
         }
         wants_default = has_default_route(self._network, client)
         if not wants_default:
@@ -134,7 +134,7 @@ class NetworkReplies:
 
     @cached_property
     def _network_options(self) -> dict[int, Encoded]:
-        return _servable_options(self._settings)
+        return _servable_options(self._settings, self._domain)
 
     @cached_property
     def _declared_routes(self) -> list[tuple[IPv4Network, str]]:
@@ -184,8 +184,15 @@ class NetworkReplies:
                     yield routed_subnet, str(gateway)
 
 
-def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], int, str]]:
-    """Yield (YAML key path, option number, value) for each DHCP option in the settings."""
+def search_list(settings: Dhcp, domain: str) -> str:
+    """Return the search domains of a network's clients, separated by commas."""
+    return ",".join(dict.fromkeys((domain, *settings.search)))
+
+
+def declared_options(settings: ClientDhcp, domain: str) -> Iterator[tuple[tuple[str, ...], int, str]]:
+    """Yield (YAML key path, option number, value) for each DHCP option in the settings of a domain."""
+    if isinstance(settings, Dhcp) and settings.search:
+        yield ("search",), option.DOMAIN_SEARCH, search_list(settings, domain)
     if isinstance(settings, Dhcp) and settings.ntp:
         yield ("ntp",), option.NTP, ",".join(settings.ntp)
     if settings.boot_file:
@@ -194,9 +201,9 @@ def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], in
         yield ("options", number), int(number), value
 
 
-def _servable_options(settings: ClientDhcp) -> dict[int, Encoded]:
+def _servable_options(settings: ClientDhcp, domain: str) -> dict[int, Encoded]:
     options = {}
-    for _, number, value in declared_options(settings):
+    for _, number, value in declared_options(settings, domain):
         # Skip an invalid option value, because `checks_values.py` reports it.
         with suppress(UnservableOption):
             options[number] = encode_option(number, value)

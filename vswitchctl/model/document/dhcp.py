@@ -176,6 +176,16 @@ class Dhcp(ClientDhcp):
             "NETWORK.internal."
         ),
     )
+    search: Annotated[tuple[Domain, ...], ONE_OR_MANY] = key(
+        (),
+        since="0.10.0",
+        schema=patterns.TEXT,
+        examples=["corp.example", ["corp.example", "example.org"]],
+        description=(
+            "The domains in which clients look for a short name after the network's own domain. They are "
+            "sent with both IP versions. Default: none."
+        ),
+    )
     resolvers: Annotated[tuple[Ip | Literal["host"], ...], ONE_OR_MANY] = key(
         ("host",),
         schema=patterns.either({"const": "host"}, patterns.ADDRESS),

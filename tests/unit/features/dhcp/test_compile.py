@@ -12,9 +12,10 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.drivers.dnsmasq.dns_relay import server_failure
+from vswitchctl.drivers.dnsmasq.dns_resolvers import host_search_domains
 from vswitchctl.drivers.dnsmasq.driver import start_keeper
 from vswitchctl.errors import Conflict
-from vswitchctl.features.dhcp.plan import service_warnings
+from vswitchctl.features.dhcp.plan import hidden_domain_warnings, service_warnings
 from vswitchctl.model.state.resources import Facts, ServiceSpec
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology import load_text
@@ -216,6 +217,22 @@ def test_a_host_without_dnsmasq_says_so_before_an_apply(monkeypatch: pytest.Monk
         "networks/web: this host cannot serve DHCP and DNS, because dnsmasq is not installed"
     )
     assert "apt install dnsmasq-base" in warning
+
+
+def test_the_search_list_begins_with_the_own_domain_in_both_ip_versions() -> None:
+    topology = load_text(text(dhcp="{search: [Corp.example, web.internal]}")).require()
+    (service,) = compile_topology(allocated(topology), Facts(host="hv1"), load_apps()).services.values()
+    for option in ("option", "option6"):
+        assert f"{option}:domain-search,web.internal,corp.example\n" in service.options
+    assert not load_text(text(dhcp="{search: a.test, options: {119: b.test}}")).topology
+
+
+def test_a_domain_that_hides_a_search_domain_of_the_host_gets_a_warning(tmp_path: Path) -> None:
+    (tmp_path / "resolv.conf").write_text("domain old.example\n\nsearch lab.Corp.example.\n")
+    searched = host_search_domains(tmp_path / "resolv.conf")
+    for domain, count in (("corp.example", 1), ("vms.lab.corp.example", 0), ("old.example", 0)):
+        topology = load_text(text(dhcp=f"{{domain: {domain}}}")).require()
+        assert len(list(hidden_domain_warnings(topology, searched))) == count
 
 
 def test_a_change_just_after_its_start_does_not_end_what_keeps_services_running(tmp_path: Path) -> None:
