@@ -21,7 +21,12 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   }
   return (
     <>
-      <Entries name="interruptions" title="Interruptions" entries={interruptions} render={interruptionEntry} />
+      <Entries
+        name="interruptions"
+        title="Interruptions"
+        entries={interruptions}
+        render={interruptionEntry}
+      />
       <Entries name="traffic" title="Effect on traffic" entries={traffic} render={trafficEntry} />
       {!declared?.traffic && (
         <Notice tone="warn">
