@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from vswitchctl.cli.traffic_summary import group_by_destination, summary_text
 from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
         DeclaredChange,
         DeclaredPlan,
         FieldChange,
+        TrafficChange,
         UnmatchedName,
     )
 
@@ -31,6 +33,9 @@ MARKS: Final = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-"
 
 MAX_LINES: Final = 20
 """Unless --verbose is given, each list in the output of `plan` is cut off after this many lines."""
+
+FEW_LINES: Final = 4
+"""Unless --verbose is given, a longer section of the traffic is summarized."""
 
 MAX_VALUE_LENGTH: Final = 240
 """Unless --verbose is given, the values of added or removed objects are cut off after this many characters.
@@ -106,25 +111,44 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
         yield [heading, (" unknown.", "")]
     else:
         yield [heading, (" the same traffic is allowed as before.", "")]
-    gains = [change for change in changes if change.gained]
-    sections = (
-        ("gained", "bold yellow", [change for change in gains if change.networks[0] == "outside"]),
-        ("lost", "red", [change for change in changes if not change.gained]),
-        ("gained", "green", [change for change in gains if change.networks[0] != "outside"]),
-    )
-    for word, style, selected in sections:
-        shown = selected if verbose else selected[:MAX_LINES]
-        for change in shown:
-            yield [(f"  {word:6} ", style), (f"{change.traffic}: {pairs_text(change)}", "")]
-        if not verbose and len(selected) > MAX_LINES:
-            yield [
-                (f"  {word:6} ", style),
-                (f"{_format_omitted(len(selected) - MAX_LINES, 'line')}; {_VERBOSE_HINT}", ""),
-            ]
+    yield from _changed_traffic_lines(changes, verbose=verbose)
     if not_compared:
         names = "; ".join(first_lines(not_compared, MAX_LINES, "change"))
         text = f"  Other traffic may change too, because these changes were not fully compared: {names}"
         yield [(text, "yellow")]
+
+
+def _changed_traffic_lines(changes: Sequence[TrafficChange], *, verbose: bool) -> Iterator[Line]:
+    """Yield the lines of short sections, and summarize long ones. No opening to the outside is left out."""
+    gains = [change for change in changes if change.gained]
+    openings = [change for change in gains if change.networks[0] == "outside"]
+    sections = (
+        ("gained", "bold yellow", MAX_LINES, [change for change in openings if change.source == "outside"]),
+        ("gained", "bold yellow", FEW_LINES, [change for change in openings if change.source != "outside"]),
+        ("lost", "red", FEW_LINES, [change for change in changes if not change.gained]),
+        ("gained", "green", FEW_LINES, [change for change in gains if change.networks[0] != "outside"]),
+    )
+    is_shortened = False
+    for word, style, limit, selected in sections:
+        groups = [[change] for change in selected]
+        if not verbose and len(selected) > limit:
+            groups = group_by_destination(selected)
+        texts = [_group_text(group) for group in groups]
+        if not verbose and len(texts) > FEW_LINES + 1 and selected[0] not in openings:
+            texts[FEW_LINES:] = [f"traffic to {counted(len(texts) - FEW_LINES, 'more destination')}"]
+        is_shortened |= len(texts) < len(selected)
+        for text in texts:
+            yield [(f"  {word:6} ", style), (text, "")]
+    if is_shortened:
+        yield [
+            (f"  This is a summary of {len(changes)} lines; --impact gives details, and {_VERBOSE_HINT}.", "")
+        ]
+
+
+def _group_text(changes: Sequence[TrafficChange]) -> str:
+    if len(changes) > 1:
+        return summary_text(changes)
+    return f"{changes[0].traffic}: {pairs_text(changes[0])}"
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:

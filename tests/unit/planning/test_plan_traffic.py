@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.paths import TOPOLOGIES
 from tests.support.samples.changed_shop import stored
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.cli.plan_text import traffic_lines
@@ -12,6 +13,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView, PlanView
 from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
 from vswitchctl.planning.traffic import summary
+from vswitchctl.planning.traffic.words import with_way
 
 SITE = """\
 name: t
@@ -316,3 +318,37 @@ def test_the_impact_at_the_work_limit_explains_its_lines_and_counts_them_as_a_mi
     impact = with_declared_plan(view, None, stored(SITE)).impact
     assert impact.lines[0].reason == "rule 1 of ACL 'mail' allows the packet"
     assert next(impact_lines(impact)).startswith("Impact: the change allows at least ")
+
+
+def plain_lines(old: str | None, new: str) -> list[str]:
+    declared = declared_plan(stored(old) if old else None, stored(new))
+    return ["".join(text for text, _ in line).strip() for line in traffic_lines(declared, verbose=False)]
+
+
+def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
+    _, first, *rest, last = plain_lines(None, (TOPOLOGIES / "web-shop.yaml").read_text())
+    assert (
+        first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
+    )
+    assert "gained up to all traffic: the LAN of network web, the LAN of network db → network db" in rest
+    assert len(rest) == 6
+    assert last.startswith("This is a summary of 27 lines; --impact gives details")
+
+
+def test_a_summary_leaves_out_no_network_that_opens_to_the_outside() -> None:
+    text = "name: t\nnetworks:\n"
+    for number in range(8):
+        text += f"  n{number}: {{subnets: 10.{number}.0.0/24}}\n"
+    text += "nodes:\n  br: {kind: bridge}\n"
+    for number in range(8):
+        nic = f"{{network: n{number}, ip: 10.{number}.0.5/24}}"
+        text += f"  u{number}: {{kind: uplink, bridge: br, interface: e{number}, network: n{number}}}\n"
+        text += f"  a{number}: {{kind: namespace, bridge: br, interfaces: {{eth0: {nic}}}}}\n"
+    lines = plain_lines(None, text)
+    for number, line in enumerate(lines[1:9]):
+        assert line.startswith(f"gained all traffic: the LAN of network n{number}")
+
+
+def test_the_kind_of_address_does_not_read_as_part_of_an_exception() -> None:
+    words = with_way("all traffic except tcp (IPv4); udp (IPv6)", " by multicast")
+    assert words == "all traffic by multicast except tcp (IPv4); udp (IPv6) by multicast"

@@ -20,7 +20,7 @@ from vswitchctl.planning.traffic.lines import Line
 from vswitchctl.planning.traffic.reach import find_path, list_ways
 from vswitchctl.planning.traffic.reasons import explain
 from vswitchctl.planning.traffic.summary import TrafficSummary
-from vswitchctl.planning.traffic.words import describe_range, describe_services, list_services
+from vswitchctl.planning.traffic.words import describe_range, describe_services, list_services, with_way
 
 MAX_LINES: Final = 20
 
@@ -46,7 +46,9 @@ def with_traffic(view: ImpactView, summary: TrafficSummary, old: Stored | None, 
 def _list_kinds(line: Line) -> tuple[str, ...]:
     kinds = []
     for version in VERSIONS:
-        kinds += [f"{item}{line.way} (IPv{version})" for item in list_services(line.services, version)]
+        kinds += [
+            f"{with_way(item, line.way)} (IPv{version})" for item in list_services(line.services, version)
+        ]
     return tuple(kinds) or (line.change.traffic,)
 
 

@@ -21,7 +21,7 @@ from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference
 from vswitchctl.planning.traffic.groups import AddressKind, Group, count_pairs
 from vswitchctl.planning.traffic.reach import Path, Side
-from vswitchctl.planning.traffic.words import describe_addresses, describe_range, describe_services
+from vswitchctl.planning.traffic.words import describe_addresses, describe_range, describe_services, with_way
 from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
@@ -198,7 +198,7 @@ def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Gro
         versions = [
             key for key, some in VERSIONS.items() if sender.primary & some and receiver.primary & some
         ]
-    return describe_services(services, versions) + _KIND_WORDS[path.kind]
+    return with_way(describe_services(services, versions), _KIND_WORDS[path.kind])
 
 
 def _name(group: Group, station: Station) -> str:

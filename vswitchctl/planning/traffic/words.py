@@ -19,6 +19,7 @@ from vswitchctl.diagnostics.verification.assertions.services import (
     reassembled,
     services,
 )
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.planning.traffic.reach import NON_IP
 from vswitchctl.topology.queries.traffic_classes import PORT_MAX
@@ -45,6 +46,15 @@ def describe_services(some: Ranges, versions: Collection[int]) -> str:
     if len(set(words.values())) == 1 and words.keys() >= set(versions):
         return next(iter(words.values()))
     return "; ".join(f"{text} (IPv{version})" for version, text in words.items())
+
+
+def with_way(text: str, way: str) -> str:
+    """Add words such as ' by link-local address' to services, so that they do not read as an exception."""
+    parts = []
+    for part in text.split("; "):  # There is one part for each IP version.
+        included, word, excluded = part.partition(" except ")
+        parts.append(included + way + word + excluded)
+    return "; ".join(parts)
 
 
 def list_services(some: Ranges, version: int) -> list[str]:
@@ -135,7 +145,7 @@ def _cover(some: Ranges, avoided: Ranges) -> Iterator[str]:
     stop = start + (1 << host_bits)
     avoided &= Ranges((start, stop))
     if avoided == NOTHING:
-        length = {4: 32, 6: 128}[version_of(start)] - host_bits
+        length = ADDRESS_BITS[version_of(start)] - host_bits
         yield f"{address_text(start)}/{length}" if host_bits else address_text(start)
         return
     middle = (start + stop) // 2

@@ -1,0 +1,44 @@
+"""Condense many lines of a plan's traffic into one line for each destination."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from vswitchctl.model.views.plan import TrafficChange
+
+MAX_ITEMS: Final = 5
+
+
+def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
+    groups: defaultdict[str, list[TrafficChange]] = defaultdict(list)
+    for change in changes:
+        groups[change.networks[1]].append(change)
+    return list(groups.values())
+
+
+def summary_text(changes: Sequence[TrafficChange]) -> str:
+    """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'."""
+    kinds = [change.traffic for change in changes]
+    if any(kind.startswith("all traffic") and "except" not in kind and " by " not in kind for kind in kinds):
+        kinds = ["all traffic"]
+    sources = []
+    for change in changes:
+        network = change.networks[0]
+        sources.append(change.source if network == "outside" else f"network {network}")
+    return f"up to {_join(kinds, '; ')}: {_join(sources, ', ')} → {_name_destination(changes)}"
+
+
+def _name_destination(changes: Sequence[TrafficChange]) -> str:
+    network = changes[0].networks[1]
+    if network in ("outside", changes[0].to):  # A DNS name stands in place of a network too.
+        return _join((change.to for change in changes), ", ")
+    return f"network {network}"
+
+
+def _join(items: Iterable[str], separator: str) -> str:
+    distinct = list(dict.fromkeys(items))
+    rest = len(distinct) - MAX_ITEMS
+    return separator.join(distinct[:MAX_ITEMS]) + (f" and {rest} more" if rest > 0 else "")
