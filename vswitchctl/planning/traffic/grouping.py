@@ -2,13 +2,15 @@
 
 The *signature* of a station has everything on which its traffic depends, apart from its primary addresses and
 the floating IPs and port forwards that lead to it. Two stations that keep all of this keep their traffic too.
+It takes the engine's objects whole and names only what it leaves out, so a new field is part of it.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS
@@ -30,6 +32,14 @@ from vswitchctl.diagnostics.verification.assertions.stations import Label, Stati
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.traffic.groups import Group, Role, primary_addresses
+
+_SIGNED_APART: Final = {"name", "node", "entity", "addresses", "labels", "trunk_labels", "acls"}
+"""These fields of a station only name it, or enter the signature through its filters and its addresses."""
+
+_settings_of = attrgetter(*(field.name for field in fields(Station) if field.name not in _SIGNED_APART))
+
+_UNSIGNED_NETWORK_KEYS: Final = {"description", "portgroups", "range", "reserved", "dhcp", "mtu", "storm"}
+"""The engine reads these keys of a network only through its stations, if at all."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -66,8 +76,7 @@ def _place(topology: Topology, stations: tuple[Station, ...]) -> Mapping[str, _P
         attachment = find_attachment(station, attachments)
         primary = primary_addresses(station, attachment)
         value = (
-            station.port,
-            station.is_stand_in,
+            _settings_of(station),
             station.labels & targets,
             attachment and attachment.routes,
             _list_versions(primary),
@@ -123,7 +132,7 @@ class _Version:
     def _sign_filter(self, rules: Filter) -> int:
         if rules not in self._filters:
             entries = tuple(
-                (self._site.policy.peers_of(entry.bits), entry.services, entry.allows, entry.is_stateful)
+                (self._site.policy.peers_of(entry.bits), entry._replace(acl="", number=0, bits=0))
                 for entry in rules.entries
             )
             self._filters[rules] = self._number(entries)
@@ -148,18 +157,19 @@ def _describe_networks(site: Site) -> Iterator[tuple[str, Hashable]]:
         lans = tuple(hops.get(name) for name in (*router.networks, router.outside))
         routers |= dict.fromkeys(router.networks, (_describe_router(router), lans))
     for name, network in site.topology.networks.items():
-        yield name, (network.subnets, network.gateway, hops.get(name), routers.get(name))
+        settings = network.model_dump_json(exclude=_UNSIGNED_NETWORK_KEYS)
+        yield name, (settings, hops.get(name), routers.get(name))
 
 
 def _describe_router(router: RouterModel) -> Hashable:
-    return (
-        router.networks,
-        router.outside,
-        frozenset(router.table.items()),
-        router.pool,
-        router.exit and (router.exit.host, router.exit.transits),
-        tuple(entrance for entrance in router.entrances if entrance.target is None),
+    """Return a router without the NAT entries that lead to single stations, which `_NatTargets` compares."""
+    common = router._replace(
+        name="",
+        nat_addresses=NOTHING,
+        entrances=tuple(entrance for entrance in router.entrances if entrance.target is None),
+        exit=router.exit and router.exit._replace(public=(), ports=()),
     )
+    return tuple(frozenset(value.items()) if isinstance(value, Mapping) else value for value in common)
 
 
 class _NatTargets(NamedTuple):

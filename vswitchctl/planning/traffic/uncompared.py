@@ -1,45 +1,15 @@
-"""Name the changes whose effect the comparison of traffic does not fully know.
-
-The tables list what is known, so a new key counts as not compared until it is added here.
-"""
+"""Name the changes whose effect the comparison of traffic does not fully know."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
+from vswitchctl.diagnostics.verification.assertions.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.planning.declared.difference import COSMETIC_KEYS
 from vswitchctl.planning.declared.values import format_fields
-
-_NIC_KEYS: Final = "network ip chosen mac acls audit dhcp_server trunk qos storm"
-_NODE_KEYS: Final = "host tenant movable"
-
-KNOWN_KEYS: Final = {
-    "ACL rule": "position direction action protocol ports icmp_type stateful log from to",
-    "QoS profile": "max_rate burst min_rate max_pps mechanism dscp",
-    "assertion": "protocol ports from to except",
-    "bridge": "host datapath",
-    "floating IP": "to",
-    "group": "members addresses",
-    "host-port": _NODE_KEYS,
-    "interface": _NIC_KEYS,
-    "link": "kind cost",
-    "namespace": _NODE_KEYS,
-    "network": "tenant subnets range reserved vni mac_ageing storm libvirt",
-    "port forward": "to affinity",
-    "port group": _NIC_KEYS,
-    "route": "network",
-    "router": "tenant networks connects outside nat",
-    "tun": _NODE_KEYS,
-    "vm": _NODE_KEYS,
-}
-"""The keys of each kind of object that the comparison models, or that neither allow nor block traffic."""
-
-UNKNOWN_NEIGHBOURS: Final = frozenset({"uplink", "lan"})
-"""The file does not say which systems are behind these objects."""
 
 
 def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterator[str]:

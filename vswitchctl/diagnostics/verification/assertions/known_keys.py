@@ -1,0 +1,35 @@
+"""List the keys of a topology file whose effect on the traffic this model knows.
+
+A plan names the change of any other key as not compared, so a key that is missing here is never called safe.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+_NIC_KEYS: Final = "network ip chosen mac acls audit dhcp_server trunk qos storm"
+_NODE_KEYS: Final = "host tenant movable"
+
+KNOWN_KEYS: Final = {
+    "ACL rule": "position direction action protocol ports icmp_type stateful log from to",
+    "QoS profile": "max_rate burst min_rate max_pps mechanism dscp",
+    "assertion": "protocol ports from to except",
+    "bridge": "host datapath",
+    "floating IP": "to",
+    "group": "members addresses",
+    "host-port": _NODE_KEYS,
+    "interface": _NIC_KEYS,
+    "link": "kind cost",
+    "namespace": _NODE_KEYS,
+    "network": "tenant subnets range reserved vni mac_ageing storm libvirt",
+    "port forward": "to affinity",
+    "port group": _NIC_KEYS,
+    "route": "network",
+    "router": "tenant networks connects outside nat",
+    "tun": _NODE_KEYS,
+    "vm": _NODE_KEYS,
+}
+"""The keys of each kind of object that are modelled, or that neither allow nor block traffic."""
+
+UNKNOWN_NEIGHBOURS: Final = frozenset({"uplink", "lan"})
+"""The file does not say which systems are behind these objects."""
