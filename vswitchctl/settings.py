@@ -22,6 +22,9 @@ PREFIX: Final = config_file.PREFIX
 SOCKET_PATH_MAX: Final = 107
 """The path of a Unix socket has at most this many bytes before the final NUL (sun_path in unix(7))."""
 
+EVENT_FILES: Final = ("events.previous", "events")
+"""The files in the state directory that hold the saved events, oldest first."""
+
 UNIX: Final = "unix:"
 
 

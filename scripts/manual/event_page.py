@@ -24,8 +24,9 @@ HOST_FIELD = """\
 `vswitchctl events --json` adds the field `host`, which names the host that recorded the event."""
 
 STORAGE = f"""\
-A daemon keeps its latest {MAX_EVENTS:,} events in memory, so they are lost when it restarts. The latest
-{MAX_ACL_LINES:,} `acl.log` events have a buffer of their own, and therefore cannot push other events out.
+A daemon keeps its latest {MAX_EVENTS:,} events. It saves them after a second in two files of at most 2 MiB
+in its state directory, so they survive a restart. The latest {MAX_ACL_LINES:,} `acl.log` events have a buffer
+of their own, which is not saved.
 
 If a topology causes more than {MAX_EVENTS_PER_KIND} events of one kind at once, the daemon records a single
 summary instead, whose `fields.count` is the number of events that it replaces."""

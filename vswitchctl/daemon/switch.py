@@ -13,6 +13,7 @@ from vswitchctl.daemon import process
 from vswitchctl.daemon.single_instance import single_instance
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.journal_file import saved_journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
@@ -35,7 +36,7 @@ class Switch:
     To speed up the daemon's start, this class begins to read the flows before the reconcile loop runs.
     """
 
-    def __init__(self, settings: Settings, *, served: bool = True) -> None:
+    def __init__(self, settings: Settings, *, served: bool = True, journal: Journal | None = None) -> None:
         """Open the connections to Open vSwitch.
 
         Cleanup code passes `served=False` to disable flow prefetching, event logging and packet-in handling.
@@ -43,7 +44,7 @@ class Switch:
         self._served = served
         self.place = OvsLocator(settings)
         self.instruments = Instruments()
-        self.recorder = Recorder(Journal())
+        self.recorder = Recorder(journal or Journal())
         self.answer: Answer | None = None
         """The handler for packet-in messages. While the handler is None, the messages are dropped."""
         self._on_change: Callable[[str | None], None] | None = None
@@ -104,5 +105,9 @@ class Switch:
 def open_switch(settings: Settings) -> Iterator[Switch]:
     """Set up this process as the host's only daemon, and connect to Open vSwitch."""
     process.set_up(settings)
-    with single_instance(), closing(Switch(settings)) as switch:
+    with (
+        single_instance(),
+        saved_journal(settings.state_dir) as journal,
+        closing(Switch(settings, journal=journal)) as switch,
+    ):
         yield switch

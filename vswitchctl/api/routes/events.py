@@ -102,8 +102,7 @@ async def _resume_position(
     if after is not None or last_event_id is None:
         return after or 0
     journal_id, _, number = last_event_id.partition("-")
-    # If the client's last event ID is from before a daemon restart, send all stored events.
-    return int(number) if journal_id == host.acl_log.journal.life and number.isdecimal() else 0
+    return host.acl_log.journal.position(journal_id, int(number)) if number.isdecimal() else 0
 
 
 @router.get("/events:latest")

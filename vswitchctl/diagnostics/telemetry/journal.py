@@ -11,7 +11,7 @@ import secrets
 import threading
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from heapq import merge
@@ -124,7 +124,8 @@ class Journal:
 
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
-        """This random ID changes when the daemon restarts, which also resets the event numbers."""
+        """This random ID changes when the daemon restarts."""
+        self._ends: Mapping[str, int] = {}
         self._acls = _FairRing(kept_of_acls)
         self._general_events = _Ring(kept)
         self._changed = threading.Condition()
@@ -133,6 +134,32 @@ class Journal:
         self._counts: Counter[EventKind] = Counter()
         self._lost = 0
         self._subscriber_count = 0
+
+    def restore(self, events: Sequence[EventView], ends: Mapping[str, int]) -> None:
+        """Begin with saved events. `ends` maps each earlier `life` to the last number that it has saved."""
+        with self._changed:
+            self._ends = ends
+            if events:
+                self._general_events.gone = events[0].number - 1
+            for event in events:
+                self._general_events.append(EventView.model_construct(_FIELDS, **dict(event)))
+            self._last = max([0, *ends.values(), *map(_number, events)])
+
+    def position(self, life: str, number: int) -> int:
+        """Return where a subscriber continues after it has seen event `number` of the daemon's run `life`.
+
+        The numbers that a crashed daemon had not saved are given to other events.
+        """
+        if life == self.life:
+            return number
+        return min(number, self._ends.get(life, 0))
+
+    def unsaved(self, number: int, event_filter: EventFilter) -> tuple[tuple[EventView, ...], int]:
+        """Return a batch of the events after `number` and its last number, without counting any as lost."""
+        with self._changed:
+            matching = filter(event_filter.fits, self._events_after(number))
+            events = tuple(islice(matching, MAX_BATCH_SIZE))
+            return events, events[-1].number if len(events) == MAX_BATCH_SIZE else self._last
 
     def record(self, *new_events: NewEvent) -> None:
         """Append the events to the journal in order, and then notify the subscribers once."""

@@ -140,9 +140,7 @@ class EventView(View):
     """An event that the daemon recorded."""
 
     number: int = Field(
-        description=(
-            "The sequence number of the event. The numbers start again at 1 each time the daemon starts."
-        )
+        description=("The sequence number of the event. The numbers continue when the daemon restarts.")
     )
     time: datetime = Field(description="The time at which the daemon recorded the event.")
     kind: EventKind = Field(description="The kind of the event.")
