@@ -66,7 +66,7 @@ FAULTS = (
         breaks=False,
         kind="tunnel",
         host="hv3",
-        words=("tunnel", "hv1", "hv3", "neither to BFD nor to pings"),
+        words=("tunnel", "hv1", "hv3", "neither to BFD nor to pings", "takes a detour"),
         working_paths=(path_to("red-3"),),
     ),
     hv3_is_cut_off(

@@ -17,6 +17,7 @@ from vswitchctl.drivers.echo import ping_addresses
 from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.compile import tunnels
+from vswitchctl.features.tunnels.detours import has_detour
 from vswitchctl.features.tunnels.diagnosis import (
     Diagnosis,
     device_with,
@@ -62,6 +63,7 @@ class TunnelGroup:
     - `starting` lists the ports that have never been up. A port can be in both lists.
     - `is_known` is false if the switch reported no BFD state.
     - `reported` lists the ports whose failure one of the two ends has recorded in the database.
+    - `relayed` lists the reported ports whose traffic takes a working detour.
     - `is_avoided` is true if such a record has outlasted the failure, so that traffic still takes a detour.
     """
 
@@ -75,6 +77,7 @@ class TunnelGroup:
     starting: list[PortKey] = field(default_factory=list)
     is_known: bool = True
     reported: list[PortKey] = field(default_factory=list)
+    relayed: list[PortKey] = field(default_factory=list)
     is_avoided: bool = False
     own_fault: Diagnosis | None = None
     device: str = ""
@@ -155,6 +158,8 @@ class TunnelObserver:
                 group.ports.append(port)
                 if (min(a, b), max(a, b)) in stored.failed:
                     group.reported.append(port)
+                if has_detour(stored, a, b):
+                    group.relayed.append(port)
         return list(groups.values())
 
     def _read_bfd(self, groups: Sequence[TunnelGroup]) -> None:
@@ -249,8 +254,12 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             remedy = f"Check the cable, the switch port and the firewall of {own}. {remedy}"
         if group.place == host:
             remedy = f"{remedy} {describe_opening_ports(host, group.address)}".rstrip()
+        health = Health.DOWN
+        if not is_cut_off and set(group.failed) <= set(group.relayed):
+            health = Health.DEGRADED
+            reason += ". Its traffic takes a detour through another host"
         return view(
-            health=Health.DOWN,
+            health=health,
             reason=reason,
             remedy=remedy,
             cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
