@@ -32,6 +32,7 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
 
     name = "the networks in libvirt"
     failure_status = "pending"
+    awaits_removal = True
 
     def __init__(self, driver: LibvirtDriver) -> None:
         self._driver = driver

@@ -13,8 +13,9 @@ from typing import Final
 from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
-from vswitchctl.errors import Conflict
+from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
+from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
@@ -126,13 +127,26 @@ def observe_definitions(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[
             )
 
 
+def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    if sources.loop.domains is None:
+        return
+    try:
+        sources.read_intent()
+    except Unreachable:  # The snapshot then has no topologies, so every network would seem obsolete.
+        return
+    yield from judge_stranded_vms(snapshot.host, snapshot.intent, sources.loop.domains.read())
+
+
 def _create(sources: HealthSources) -> FeatureHealth:
     return FeatureHealth(
         observers=(
             Observer(("address-range",), observe_ranges, order=110),
             Observer(("vm-name",), observe_names, order=130),
         ),
-        extensions=(Observer(("libvirt",), partial(observe_definitions, sources.loop)),),
+        extensions=(
+            Observer(("libvirt",), partial(observe_definitions, sources.loop)),
+            Observer(("vm-interface",), partial(observe_stranded_vms, sources)),
+        ),
     )
 
 
