@@ -18,6 +18,7 @@ from vswitchctl.cli.common.output import (
     print_views,
     status_text,
 )
+from vswitchctl.model.entity_id import Section
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -117,6 +118,10 @@ def _print_reasons(views: Sequence[VmView]) -> None:
         if view.problem:
             terminal.print(Text.assemble((view.domain, "bold"), f": {view.problem}"))
         for nic in view.nics:
+            # The table already says that the VM is shut off. A refused NIC belongs to a node instead.
+            is_expected = view.state == "shut off" and nic.status == "pending"
+            if is_expected and Section.INTERFACES.has(nic.entity):
+                continue
             if nic.status is not None and nic.reason:
                 fragments = (nic.entity, "bold"), " is ", status_text(nic.status), f": {nic.reason}"
                 terminal.print(Text.assemble(*fragments))

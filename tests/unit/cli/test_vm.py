@@ -72,6 +72,14 @@ def test_nics_with_where_they_are(cli: CommandLine) -> None:
     )
 
 
+def test_a_shut_off_vm_is_explained_only_if_its_nic_is_refused(cli: CommandLine, api: Served) -> None:
+    waiting = NicView(mac=MAC, topology="pair", entity=f"interfaces/a:{MAC}", status="pending", reason="off")
+    refused = NicView(mac=OTHER, topology="pair", entity="nodes/a", status="pending", reason="refused")
+    api.service.vm_views = (VmView(domain="a", uuid="u-1", state="shut off", nics=(waiting, refused)),)
+    lines = cli.run("vm", "list").out.splitlines()
+    assert [line for line in lines if " is pending" in line] == ["nodes/a is pending: refused"]
+
+
 def test_networks(cli: CommandLine, api: Served) -> None:
     api.service.network_views = (
         LibvirtNetworkView(name="default", uri="u", forward="nat", bridge="virbr0", kind="linux-bridge"),

@@ -157,6 +157,8 @@ def _search_all(site: Site, name: str) -> list[Match]:
             for nic in vm.view.nics:
                 if Section.INTERFACES.has(nic.entity):
                     vm_nodes.add((nic.topology, split_entity(nic.entity).node))
+                elif Section.NODES.has(nic.entity):  # A refused NIC has no interface.
+                    vm_nodes.add((nic.topology, Section.NODES.name_of(nic.entity)))
         others = [
             match
             for match in matches

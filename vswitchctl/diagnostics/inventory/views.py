@@ -9,14 +9,14 @@ from itertools import chain
 
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.compiler.wiring_links import link_kind
-from vswitchctl.model.entity_id import EntityId, Section, split_entity
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Action, Change
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored, nodes_at
-from vswitchctl.model.state.resources import DesiredState, Facts, Owner, whole_topology
+from vswitchctl.model.state.resources import DesiredState, Facts, Owner, parse_owner, whole_topology
 from vswitchctl.model.topology import link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.flows import FlowView
@@ -225,13 +225,14 @@ def flow_changes(
     rows += [(Action.REMOVE, key, value, "") for key, value in delta.remove.items()]
     for action, key, value, old in rows:
         view = flow_view(bridge, Flow(key, value), desired.cookies)
+        owner = parse_owner(view.entity)
         yield ChangeView(
             action=action.value,
             kind="flow",
             name=f"{bridge} {view.table},priority={view.priority},{view.match}",
             entity=view.entity,
             reason=_FLOW_REASONS[action],
-            source=stored.source(split_entity(view.entity).name, view.rule),
+            source=stored.source(owner.entity, view.rule) if owner else None,
             detail=f"{old} -> {view.actions}" if old else view.actions,
         )
 
