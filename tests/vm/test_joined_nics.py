@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
@@ -166,3 +168,48 @@ def test_a_plan_names_the_address_that_a_joined_vm_will_get(host: Hypervisor, st
     until(lambda: address(stack, "a1", A) != old, "the VM has another address")
     assert f"address of a1: {old}/24 -> {address(stack, 'a1', A)}/24" in printed
     assert (plan["declared"]["traffic"], plan["impact"]["lost"]) == ([], 0)
+
+
+def test_a_vm_that_loses_its_network_is_reported_and_comes_back(
+    host: Hypervisor, stack: HypervisorStack, tmp_path: Path
+) -> None:
+    stack.apply_text(TOPOLOGY.replace("10.1.0.199", "10.1.0.101"))
+    host.define("a2", joins(B, "db"))
+    host.define("twin", joins(C))
+    until(lambda: status(stack, f"interfaces/a2:{B}")[0] == "pending", "the VM has joined")
+    until(lambda: status(stack, "nodes/twin")[0], "the other VM is refused")
+    assert "kind" not in stack.cli("show", "twin", "--json"), "the VM is not shown as a node too"
+    host.virsh("undefine", "twin")
+    own = address(stack, "a2", B)
+    stack.apply_text(TOPOLOGY)
+    console = host.boot("a2")
+    console.run(f"ip addr add {own}/24 dev eth0; ip link set eth0 up")
+    until(lambda: host.pings(own), "the VM replies")
+
+    groups = TOPOLOGY[TOPOLOGY.index("    libvirt: true") : TOPOLOGY.index("  apart:")]
+    stack.apply_text(TOPOLOGY.replace(groups, ""))
+    until(lambda: not host.pings(own), "the VM is cut off")
+    assert "is disconnected" in stack.cli("status", code=1)
+    stack.cli("rollback", "site", "--yes")
+    until(lambda: host.pings(own), "the VM replies after the rollback")
+
+    mistake = tmp_path / "mistake.yaml"
+    mistake.write_text(TOPOLOGY.replace("10.1.0.", "10.11.0."))
+    assert f"renumbers a2 from {own} to 10.11.0." in stack.cli(
+        "apply", str(mistake), "--yes", "--confirm", "5"
+    )
+    until(lambda: address(stack, "a2", B) != own, "the VM is renumbered")
+    until(lambda: host.pings(own), "the VM replies after the unconfirmed change has been undone")
+
+    stack.cli("destroy", "site", "--yes")
+    stack.cli("restart")
+    assert "is disconnected" in stack.cli("status", code=1)
+    assert "a2" in stack.cli("events", "--kind", "member.joined"), "events survive the restart"
+    stack.cli("rollback", "site", "--yes")
+    until(lambda: host.pings(own), "the VM replies after the rollback of the destroy")
+    console.close()
+    host.virsh("destroy", "a2")
+    host.virsh("undefine", "a2")
+    until(lambda: status(stack, f"interfaces/a2:{B}") == ("", ""), "the VM is gone")
+    stack.cli("destroy", "site", "--yes")
+    assert networks(host) == {}

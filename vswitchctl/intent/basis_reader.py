@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.freed_numbers import Freed, read_freed
-from vswitchctl.intent.joined_nic_notes import read_notes
+from vswitchctl.intent.joined_nic_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import read_joined_nics
 from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.intent.row_decoding import numbers_only, refuse_unknown_keys
@@ -16,8 +16,8 @@ from vswitchctl.intent.tables import CLAIMS, CONFIRMATION, HOST, MEMBER
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import Latest, Steady
-from vswitchctl.topology.addresses.automatic import Taken
 
 
 class BasisReader:
@@ -34,7 +34,7 @@ class BasisReader:
         self._same_freed = Steady[tuple[Freed, ...]]()
         self._same_hosts = Steady[Mapping[str, StoredHost]]()
         self._members: Mapping[str, tuple[JoinedNic, ...]] = {}
-        self._reserved: Mapping[str, Taken] = {}
+        self._same_reservations = Steady[tuple[Reservation, ...]]()
         self._members_version = (0, 0)
 
     def __call__(
@@ -53,7 +53,7 @@ class BasisReader:
         if version != self._members_version:
             self._members = read_joined_nics(tables)
             self._members_version = version
-            self._reserved = {name: notes.reserved_addresses() for name, notes in read_notes(tables).items()}
+        reservations = read_notes(tables).get(name, NO_NOTES).reservations
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
         unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}
         return Basis(
@@ -64,5 +64,5 @@ class BasisReader:
             self._same_hosts(hosts),
             self._host,
             stored is not None and (name, stored.generation) in unconfirmed,
-            self._reserved,
+            self._same_reservations(reservations),
         )

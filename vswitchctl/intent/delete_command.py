@@ -23,8 +23,11 @@ from vswitchctl.intent.history_rows import (
     add_generation_operations,
     next_generation,
     prune_history_operations,
+    read_histories,
 )
+from vswitchctl.intent.joined_nic_notes import RESERVATION
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.reservations import delete_orphans, reserve_displaced
 from vswitchctl.intent.row_diff import revision_guard
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
@@ -39,7 +42,7 @@ class DeleteTopologyCommand(UserWrite):
     """A database command that deletes a topology and returns its last version, unless that is unreadable.
 
     Deleting the Topology row is enough, because ovsdb-server garbage-collects the child rows. The topology's
-    history is kept.
+    history is kept, and its automatic addresses are reserved for a rollback.
     """
 
     def __init__(
@@ -76,17 +79,23 @@ class DeleteTopologyCommand(UserWrite):
         waiting = unconfirmed_at(tables, name, generation)
         if self._unconfirmed:
             require_unconfirmed(waiting, name)
+        known = {*read_histories(tables), *(row.name for row in tables[TOPOLOGY.name].rows.values())}
         of_topology = ["topology", "==", name]
+        of_cluster = [of_topology, ["host", "==", CLUSTER]]
         operations = [
             *end_confirmation_operations(waiting, name),
             revision_guard(part),
             {"op": "delete", "table": TOPOLOGY.name, "where": [["_uuid", "==", ["uuid", str(part.row)]]]},
             {"op": "delete", "table": APPLIED, "where": [of_topology]},
             {"op": "delete", "table": MOVE, "where": [of_topology, ["host", "==", CLUSTER]]},
-            {"op": "delete", "table": MEMBER, "where": [of_topology, ["host", "==", CLUSTER]]},
+            {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["problem", "!=", RESERVATION]]},
+            # A reservation without a tenant must not pass to the next topology of this name.
+            {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["portgroup", "==", ""]]},
+            *delete_orphans(tables, known),
         ]
         hosts = reporting_hosts(tables, name) - {self._host}
         if stored is not None:
+            operations += reserve_displaced(tables, stored, None, next_generation(generation, past))
             freed = travelling_numbers(stored)
             operations += freed_operations(tables, stored, freed, next_generation(generation, past))
             # This host follows its own removal without a report, but the freed numbers wait for all hosts.

@@ -120,9 +120,4 @@ def retire_operations(rows: Rows, former: Collection[str]) -> Iterator[Operation
     nics = Nics(rows)
     for table, column in HOST_REPORT_TABLES.items():
         yield from (delete_rows(table, **{column: host}) for host in sorted(former))
-    reserved = {one.key: one for one in nics.reserved}
-    for nic in nics.joined:
-        if nic.host in former:
-            if nic.key in reserved:
-                yield reserved[nic.key].note.deletion()
-            yield nic.note.insertion()
+    yield from nics.reserve_for(former)

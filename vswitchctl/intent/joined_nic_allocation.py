@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_address
 
@@ -16,19 +16,14 @@ from vswitchctl.intent.joined_nic_notes import (
     LOCK,
     ZONE,
     Note,
-    Reservation,
     split_subject,
 )
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
-from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.model.state.reservations import Reservation
+from vswitchctl.topology.addresses.reservations import JoinedAddresses, usable_reservations
 from vswitchctl.topology.joined_nics import LAST_ZONE
-
-DISPLACED = (
-    "the NIC's reserved address {} was given to another NIC, and all other addresses are in use or reserved; "
-    "enlarge the network's range, or remove a VM"
-)
 
 Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
@@ -98,12 +93,17 @@ class JoinedNicRowBuilder:
         self._zones = zones
         self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
         self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
-        self._networks: dict[str, NetworkAddresses] = {}
+        self._networks: dict[str, JoinedAddresses] = {}
         self._nic_counts = Counter((nic.network, nic.domain) for nic in nics)
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
         """The addresses that other hosts have locked, by network and domain."""
-        self.reservations: Mapping[tuple[str, str], Reservation] = {}
-        """The addresses of released NICs, by network and MAC address."""
+        self._reservations: list[Reservation] = []
+        self._generation = 0
+
+    def keep_reservations(self, reservations: Iterable[Reservation], generation: int) -> None:
+        """Give reserved addresses to their NICs, and to other NICs only if no other address is free."""
+        self._reservations = list(usable_reservations(reservations, self._topology))
+        self._generation = generation
 
     def keep_quota(self, own_locks: Iterable[Note]) -> None:
         """Refuse new addresses beyond this host's quota, or a member would refuse the whole write."""
@@ -175,35 +175,22 @@ class JoinedNicRowBuilder:
             former_addresses = locked
         if locked:
             pool.release((LOCK, nic.domain), former_addresses or locked)
-        reservation = self.reservations.get((nic.network, nic.mac))
-        # A NIC keeps the addresses in its current row, because another NIC may have used the reservation.
-        if reservation and not (former_addresses and former in self._reported_set):
-            former_addresses = reservation.addresses
-            pool.release(reservation.note, former_addresses)
         # After a subnet has changed, all hosts with a row for the NIC must agree on its new address.
         copies = []
         for row in self._former[holder]:
             if row.host != self._host and row.network == nic.network and row in self._reported_set:
                 copies += row.ip.split()
-        kept = [*former_addresses, *copies]
+        current = former_addresses if former in self._reported_set else []
         try:
-            try:
-                return " ".join(pool.choose(holder, nic.mac, kept)), ""
-            except Conflict:  # The addresses of released NICs are used only if no other address is free.
-                if reservation and len(self.reservations) > 1:
-                    # Each returning VM would otherwise take the address of the next one.
-                    return "", DISPLACED.format(" ".join(reservation.addresses))
-                for note, reserved in self.reservations.values():
-                    pool.release(note, reserved)
-                return " ".join(pool.choose(holder, nic.mac, kept)), ""
+            return " ".join(pool.assign(holder, nic.mac, current, [*former_addresses, *copies])), ""
         except Conflict as error:
             return "", str(error)
         finally:
             pool.hold(holder, copies)
 
-    def _network(self, name: str) -> NetworkAddresses:
+    def _network(self, name: str) -> JoinedAddresses:
         if name not in self._networks:
-            pool = NetworkAddresses(self._topology, name)
+            pool = JoinedAddresses(self._topology, name, self._generation)
             self._networks[name] = pool
             for member in self._reported:
                 if member.network == name:
@@ -211,7 +198,5 @@ class JoinedNicRowBuilder:
             for (network, domain), locked in self._locked_addresses.items():
                 if network == name:
                     pool.hold((LOCK, domain), locked)
-            for (network, _), (note, reserved) in self.reservations.items():
-                if network == name:
-                    pool.hold(note, reserved)
+            pool.reserve(self._reservations)
         return self._networks[name]

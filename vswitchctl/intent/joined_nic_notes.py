@@ -5,7 +5,7 @@ The records are called notes, and are stored in table Member. There are five kin
 - A handover passes a VM to another host.
 - A dispute rejects another host's claim on a VM.
 - A veto rejects all claims on a host's VMs in advance, so that it holds while the host's daemon is stopped.
-- A reservation keeps the IP addresses of a released or restored NIC for the NIC's MAC address.
+- A reservation keeps the IP addresses that a NIC has lost for the NIC's MAC address.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
 UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
@@ -28,6 +28,7 @@ from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER
+from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import function_cache
 
 # The kinds of VM ownership records in the database. See `Note`.
@@ -58,7 +59,8 @@ class Note(NamedTuple):
     - A handover passes the VM to `other_host`.
     - A dispute states that `host` has the VM, so the current rows of `other_host` give no right to it.
     - A veto names no VM, and states that no row of another host gives a right to any VM of `host`.
-    - A reservation lists a network, a MAC address and its IP addresses in `subject`.
+    - A reservation lists a network, a MAC address and its IP addresses in `subject`. It has its tenant in
+      `other_host`, its report in `domain` and its generation in `since`.
     """
 
     host: str
@@ -67,14 +69,15 @@ class Note(NamedTuple):
     subject: str
     domain: str
     other_host: str = ""
+    since: int = 0
 
     def insertion(self) -> Operation:
         """Return the OVSDB operation that inserts this VM ownership record."""
         row = {
             "host": self.host, "topology": self.topology, "problem": self.kind, "name": self.domain,
-            "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host,
+            "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host, "since": self.since,
         }  # fmt: skip
-        row_id = {"uuid": str(_lock_id(row["domain"]))} if self.kind == LOCK else {}
+        row_id = {"uuid": str(_lock_id(f"{self.topology} {self.subject}"))} if self.kind == LOCK else {}
         return {"op": "insert", "table": MEMBER, "row": row, **row_id}
 
     def deletion(self) -> Operation:
@@ -113,14 +116,23 @@ def veto_note(host: str, topology: str) -> Note:
     return Note(host, topology, VETO, VETO, "")
 
 
-def reservation_note(topology: str, network: str, mac: str, addresses: str) -> Note:
-    """Return the record that reserves the IP addresses of an absent NIC for the NIC's MAC address."""
-    return Note(CLUSTER, topology, RESERVATION, f"{RESERVATION} {network} {mac} {addresses}", "")
+def reservation_note(topology: str, reservation: Reservation) -> Note:
+    """Return the record that stores a reservation."""
+    subject = " ".join((RESERVATION, reservation.network, reservation.mac, *reservation.addresses))
+    return Note(
+        CLUSTER,
+        topology,
+        RESERVATION,
+        subject,
+        reservation.report,
+        reservation.tenant,
+        reservation.generation,
+    )
 
 
-class Reservation(NamedTuple):
-    note: Note
-    addresses: list[str]
+def _decode_reservation(note: Note) -> Reservation:
+    _, network, mac, *addresses = note.subject.split()
+    return Reservation(network, mac, tuple(addresses), note.other_host, note.since, note.domain)
 
 
 class LockSubject(NamedTuple):
@@ -165,19 +177,10 @@ class Notes:
         for note in others:
             if note.kind == DISPUTE:
                 self._disputed[note.host, note.domain].add(note.other_host)
-        self.reservations: dict[tuple[str, str], Reservation] = {}
-        for note in others:
-            if note.kind == RESERVATION and note.host == CLUSTER:
-                _, network, mac, *addresses = note.subject.split()
-                self.reservations[network, mac] = Reservation(note, addresses)
-
-    def reserved_addresses(self) -> dict[tuple[str, str], str]:
-        """Map each reserved (network, IP address) to the MAC address for which it is reserved."""
-        macs = {}
-        for (network, mac), reservation in self.reservations.items():
-            for address in reservation.addresses:
-                macs[network, strip_prefix_length(address)] = mac
-        return macs
+        reserving = [note for note in others if note.kind == RESERVATION and note.host == CLUSTER]
+        # A reservation without a generation has the last addresses of a NIC, so it counts as the newest.
+        reserving.sort(key=lambda note: (note.since > 0, -note.since))
+        self.reservations = tuple(map(_decode_reservation, reserving))
 
     def disputed_hosts(self, host: str, domain: str) -> Set[str]:
         """Return the hosts whose claims on a VM `host` has rejected."""
@@ -216,7 +219,8 @@ def decode_note(row: Any) -> Note | None:
     subject = row.domain.removeprefix(f"{topology} ")
     if kind == LOCK and row.uuid != _lock_id(f"{topology} {subject}"):
         kind = VOID
-    return Note(row.host, topology, kind, subject, row.name, row.portgroup)
+    since = row.since if kind == RESERVATION else 0
+    return Note(row.host, topology, kind, subject, row.name, row.portgroup, since)
 
 
 def group_notes(notes: Iterable[Note]) -> Mapping[str, Notes]:

@@ -13,9 +13,9 @@ from vswitchctl.intent.freed_numbers import Freed, Owners
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.change_set import ChangeSet
 
 
@@ -38,8 +38,8 @@ class Basis:
     """The host that has received the request. It becomes the home of a new topology."""
     is_unconfirmed: bool = False
     """True if the stored generation awaits confirmation."""
-    reserved: Mapping[str, Taken] = field(default_factory=dict)
-    """The addresses that are reserved for VMs that may come back, by topology name."""
+    reservations: tuple[Reservation, ...] = ()
+    """The addresses that the topology keeps for NICs that may come back."""
 
 
 def absent(name: str) -> Stored:

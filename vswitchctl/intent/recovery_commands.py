@@ -5,15 +5,17 @@ These commands change the rows of other hosts, so the database refuses them from
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator
 from typing import Any
 
 from vswitchctl.intent.assignments import assign_joined_vm, assign_node, delete_rows, guard_column
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.joined_nic_notes import read_notes, reservation_note
+from vswitchctl.intent.joined_nic_notes import read_notes
 from vswitchctl.intent.joined_nic_rows import guard_unchanged_joined_nics
 from vswitchctl.intent.own_rows import moves, read_arrivals, read_joined_nics
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.reservations import delete_used, reserve_nics
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import ARRIVAL, MEMBER, MOVE
 from vswitchctl.model.document.placement import placement
@@ -81,7 +83,7 @@ class ReleaseNicsCommand(IntentCommand):
             for guard in guard_unchanged_joined_nics(tables, topology):
                 txn.add_op(guard)
         intent = self._replica.intent()
-        notes = read_notes(tables)
+        released = defaultdict[str, list[JoinedNic]](list)
         for nic in self._nics:
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, domain=nic.domain))
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, network="", name=nic.domain))
@@ -91,12 +93,10 @@ class ReleaseNicsCommand(IntentCommand):
                 continue
             # A waiting replacement VM has other addresses. Its host writes the deleted row again.
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
-            reservations = notes[nic.topology].reservations if nic.topology in notes else {}
-            earlier = reservations.get((nic.network, nic.mac))
-            if earlier:
-                txn.add_op(earlier.note.deletion())
-            if nic.ip:
-                txn.add_op(reservation_note(nic.topology, nic.network, nic.mac, nic.ip).insertion())
+            released[nic.topology].append(nic)
+        for topology, nics in released.items():
+            for operation in reserve_nics(tables, intent[topology], nics):
+                txn.add_op(operation)
 
 
 class PruneRecoveriesCommand(IntentCommand):
@@ -134,12 +134,6 @@ class PruneRecoveriesCommand(IntentCommand):
 
     def _used_reservations(self) -> Iterator[Operation]:
         tables = self._replica.tables
-        members = read_joined_nics(tables)
-        for topology, notes in read_notes(tables).items():
-            if not notes.reservations:
-                continue
-            # A reservation whose address another NIC has taken stays, so that its VM displaces no third one.
-            returned = {(nic.network, nic.mac) for nic in members.get(topology, ()) if nic.ip}
-            for key, (note, _) in notes.reservations.items():
-                if key in returned:
-                    yield note.deletion()
+        if any(notes.reservations for notes in read_notes(tables).values()):
+            for stored in self._replica.intent().values():
+                yield from delete_used(tables, stored)

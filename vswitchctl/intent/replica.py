@@ -37,6 +37,7 @@ from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOL
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
@@ -63,7 +64,7 @@ class _Entry:
     stored: Stored | None = None
     runnable: DanglingReferences = field(default_factory=DanglingReferences)
     joined: JoinedNodes = field(default_factory=JoinedNodes)
-    claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_refused_claims))
+    claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_notes))
     current: RuntimeState = field(default_factory=RuntimeState)
 
 
@@ -78,6 +79,7 @@ class Replica:
         self._claims_were_read = False
         self._claim_inputs: tuple[object, ...] = ()
         self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
+        self._reservations: Mapping[str, tuple[Reservation, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
         self._same_moves = Steady[Mapping[str, tuple[Move, ...]]]()
@@ -162,7 +164,8 @@ class Replica:
         for entry in entries:
             name = entry.part.columns["name"]
             joined = entry.joined(entry.runnable(self._decoded(entry)), self._members.get(name, ()))
-            yield name, entry, entry.claimed(joined, self._refused_claims.get(name, ()))
+            refused = self._refused_claims.get(name, ())
+            yield name, entry, entry.claimed(joined, refused, self._reservations.get(name, ()))
 
     def _decide_claims(self, entries: Iterable[_Entry]) -> None:
         """Decide which host wins if several hosts report the same VM, name or address.
@@ -201,6 +204,8 @@ class Replica:
         self._members = _reuse_unchanged(self._members, members)
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
+        reservations = {name: own.reservations for name, own in notes.items()}
+        self._reservations = _reuse_unchanged(self._reservations, reservations)
         self._claims_outdated = False
         self._claims_were_read = True
         self._claim_inputs = inputs
@@ -320,8 +325,12 @@ def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) ->
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
 
-def _with_refused_claims(stored: Stored, refused: tuple[RefusedClaim, ...]) -> Stored:
-    return replace(stored, refused_claims=refused) if refused else stored
+def _with_notes(
+    stored: Stored, refused: tuple[RefusedClaim, ...], reservations: tuple[Reservation, ...]
+) -> Stored:
+    if not refused and not reservations:
+        return stored
+    return replace(stored, refused_claims=refused, reservations=reservations)
 
 
 class RowLocation(NamedTuple):

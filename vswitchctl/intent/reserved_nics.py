@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import NamedTuple
 from uuid import UUID
 
-from vswitchctl.drivers.processes.database_copy import Rows, elements
+from vswitchctl.drivers.processes.database_copy import (
+    DATABASE,
+    Rows,
+    elements,
+    read_rows,
+    read_schema,
+    transact,
+)
 from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, Note, decode_note, group_notes, reservation_note
 from vswitchctl.intent.own_rows import decode_joined_nic, group_joined_nics
-from vswitchctl.intent.tables import MEMBER, TOPOLOGY
+from vswitchctl.intent.reservations import reserve
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import MEMBER, NETWORK, TOPOLOGY
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.reservations import Reservation
 
 NicKey = tuple[str, str, str]
 """A topology, a network, and a MAC address or an IP address."""
@@ -28,6 +39,7 @@ class AddressedNic(NamedTuple):
     vm: str = ""
     uuid: str = ""
     host: str = ""
+    tenant: str = ""
 
     @property
     def key(self) -> NicKey:
@@ -40,7 +52,11 @@ class AddressedNic(NamedTuple):
     @property
     def note(self) -> Note:
         """Return the record that reserves the addresses for the MAC address."""
-        return reservation_note(*self.key, " ".join(self.addresses))
+        return reservation_note(self.topology, self.reservation)
+
+    @property
+    def reservation(self) -> Reservation:
+        return Reservation(self.network, self.mac, self.addresses, self.tenant)
 
     @property
     def description(self) -> str:
@@ -56,22 +72,69 @@ class Nics:
         members = group_joined_nics(filter(None, map(decode_joined_nic, table)))
         notes = group_notes(filter(None, map(decode_note, table)))
         hosts = {row["name"]: elements(row["on"]) for row in rows[TOPOLOGY.name].values()}
+        tenants = _tenants_of_networks(rows)
         joined = []
         for name in sorted(members.keys() & hosts.keys()):
             claims = Claims(members[name], notes.get(name, NO_NOTES), hosts[name], TakeoverClock())
             for nic in claims.rows:
                 if nic.ip:
                     addresses = tuple(nic.ip.split())
+                    tenant = tenants.get((name, nic.network), "")
                     joined.append(
                         AddressedNic(
-                            name, nic.network, nic.mac, addresses, nic.domain_name, nic.domain, nic.host
+                            name,
+                            nic.network,
+                            nic.mac,
+                            addresses,
+                            nic.domain_name,
+                            nic.domain,
+                            nic.host,
+                            tenant,
                         )
                     )
         self.joined = without_conflicts(joined)
         self.reserved: list[AddressedNic] = []
         for name in sorted(notes.keys() & hosts.keys()):
-            for (network, mac), reservation in sorted(notes[name].reservations.items()):
-                self.reserved.append(AddressedNic(name, network, mac, tuple(reservation.addresses)))
+            merged: dict[tuple[str, str], AddressedNic] = {}
+            for network, mac, addresses, tenant, *_ in notes[name].reservations:
+                newer = merged.get((network, mac), AddressedNic(name, network, mac, (), tenant=tenant))
+                if newer.tenant == tenant:
+                    merged[network, mac] = newer._replace(addresses=(*newer.addresses, *addresses))
+            self.reserved += sorted(merged.values())
+        self._notes = notes
+        self._reports = {(row.host, row.domain, row.mac): str(row.uuid) for row in table}
+
+    def reserve_for(self, hosts: Collection[str]) -> Iterator[Operation]:
+        """Yield the operations that reserve the addresses of the NICs on some hosts."""
+        by_topology = defaultdict[str, list[Reservation]](list)
+        for nic in self.joined:
+            if nic.host in hosts:
+                report = self._reports[nic.host, nic.uuid, nic.mac]
+                by_topology[nic.topology].append(nic.reservation._replace(report=report))
+        for name, new in by_topology.items():
+            yield from reserve(name, new, self._notes.get(name, NO_NOTES).reservations)
+
+
+def _tenants_of_networks(rows: Rows) -> dict[tuple[str, str], str]:
+    networks = rows.get(NETWORK.name, {})
+    tenants = {}
+    for topology in rows[TOPOLOGY.name].values():
+        for _, uuid in elements(topology["networks"]):
+            if uuid in networks:
+                tenants[topology["name"], networks[uuid]["name"]] = networks[uuid]["tenant"]
+    return tenants
+
+
+def reserve_host_addresses(remote: str, host: str) -> None:
+    """Reserve the addresses of a host's VMs, because a replacement of the host will delete their rows.
+
+    The rows stay for now, so that VMs that still run there keep their traffic. Raises Unreachable and
+    UserError.
+    """
+    rows = read_rows(remote, read_schema(remote, DATABASE), (MEMBER, TOPOLOGY.name, NETWORK.name))
+    operations = list(Nics(rows).reserve_for([host]))
+    if operations:
+        transact(remote, DATABASE, operations)
 
 
 def without_conflicts(nics: Iterable[AddressedNic]) -> list[AddressedNic]:

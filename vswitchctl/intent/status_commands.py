@@ -14,9 +14,11 @@ from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.assignments import delete_rows
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.reservations import reserve_nics
 from vswitchctl.intent.row_diff import Operation, set_columns
 from vswitchctl.intent.tables import APPLIED, CLUSTER_RECORD, HOST, HOST_REPORT_TABLES, MAINTENANCE, Value
 from vswitchctl.intent.write_log import Outcome, UserWrite
+from vswitchctl.model.state.joined_nics import effective
 from vswitchctl.model.views.common import Status
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -130,6 +132,9 @@ class ForgetHostCommand(UserWrite):
                 "remove the host from each topology and apply the change, or destroy the topologies",
             )
         reports = [delete_rows(table, **{column: self._host}) for table, column in HOST_REPORT_TABLES.items()]
+        for stored in self._replica.intent().values():
+            nics = [nic for nic in effective(stored.joined_nics) if nic.host == self._host]
+            reports += reserve_nics(tables, stored, nics)
         return Outcome([*reports, delete_rows(CLUSTER_RECORD, kind=MAINTENANCE, name=self._host)])
 
 

@@ -46,6 +46,7 @@ from vswitchctl.intent.line_shifts import (
 )
 from vswitchctl.intent.prepared import Prepare
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.reservations import reserve_displaced
 from vswitchctl.intent.row_decoding import row_sources, sources_of
 from vswitchctl.intent.row_diff import Operation, operations, revision_guard
 from vswitchctl.intent.rows import Part
@@ -151,6 +152,8 @@ class WriteCommand(UserWrite):
         if before is not None and is_new:
             transaction += freed_operations(tables, before, prepared.freed, generation)
             transaction += await_removal(self._replica, self._name, before.hosts - after.hosts, generation)
+            if self.is_document and not shares_layout(after.topology, before.topology):
+                transaction += reserve_displaced(tables, before, after, generation)
             if not change.is_policy_only:
                 transaction += follow_change(self._replica, before.topology, after.topology)
         if self._request.text is not None and (is_new or (past is not None and past.fits(generation))):

@@ -8,7 +8,9 @@ from typing import Literal
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.ports import is_absent
 from vswitchctl.cluster.records import Invitation, Roster
+from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
+from vswitchctl.intent.reserved_nics import reserve_host_addresses
 from vswitchctl.membership import decisions
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.database_role import DatabaseRole, configured_location
@@ -136,6 +138,7 @@ class Administration:
 
     def remove(self, name: str) -> None:
         """Remove a host's database server, and start the rotation that revokes the host's certificates."""
+        reserve_host_addresses(IntentServer(self._settings).remote, name)
         contact = self._store.read().contacts.get(name)
         for server in self._database.raft_status().members:
             if contact is not None and server.address == contact.location.raft:

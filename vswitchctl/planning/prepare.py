@@ -7,7 +7,6 @@ conflict with another client, the transaction calls `prepare` again.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -17,7 +16,7 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.intent.prepared import Basis, Prepared
-from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import VALIDATION, WarningView
@@ -27,11 +26,11 @@ from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.planning.numbering import allocate_numbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, Merged
-from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import NoAddressLeft
+from vswitchctl.topology.addresses.reservations import with_free_addresses, yielded_reservations
 from vswitchctl.topology.change_set import ChangeSet, topology_change_set
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding, sort_findings
-from vswitchctl.topology.joined_nics import addresses
 from vswitchctl.topology.loading.marked_data import Place, place_in
 from vswitchctl.topology.object_reuse import reuse_unchanged_objects, shares_layout
 from vswitchctl.topology.validate import (
@@ -86,6 +85,7 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
         *(_assertion_warning(finding) for finding in assertion_warnings),
         *_as_warnings(stored_errors, VALIDATION),
         *_as_warnings(numbers.warnings, "number-reused"),
+        *_reservation_warnings(topology, basis),
         *_as_warnings(_confirmation_warning(basis), "unconfirmed"),
     )
     return Prepared(
@@ -134,8 +134,9 @@ def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
     topology = merged.topology
     before = basis.stored.topology
     if not shares_layout(topology, before):
+        nics = basis.joined_nics.get(before.name, ())
         try:
-            topology = _with_free_addresses(topology, basis)
+            topology = with_free_addresses(topology, before, nics, basis.reservations)
         except NoAddressLeft as error:
             # A single node is correct by itself, so a full range is a conflict rather than an error.
             if merged.node:
@@ -144,19 +145,14 @@ def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
     return reuse_unchanged_objects(topology, before)
 
 
-def _with_free_addresses(topology: Topology, basis: Basis) -> Topology:
-    """Assign addresses that no joined NIC has. Use a reserved address only if no other address is free."""
-    before = basis.stored.topology
-    taken = addresses(basis.joined_nics.get(before.name, ()))
-    reserved = basis.reserved.get(before.name)
-    if reserved:
-        kept = set[tuple[str, str]]()
-        for interface in before.endpoints().values():
-            kept.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
-        avoided = {address: mac for address, mac in reserved.items() if address not in kept}
-        with suppress(NoAddressLeft):
-            return with_chosen_addresses(topology, before, {**avoided, **taken})
-    return with_chosen_addresses(topology, before, taken)
+def _reservation_warnings(topology: Topology, basis: Basis) -> Iterator[WarningView]:
+    for end, message in yielded_reservations(topology, basis.stored.topology, basis.reservations):
+        yield WarningView(
+            code="reservation-yields",
+            entity=Section.INTERFACES.id(end),
+            message=message,
+            remedy="to keep the reservation, enlarge the network's range first",
+        )
 
 
 def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored: Stored) -> tuple[Issue, ...]:

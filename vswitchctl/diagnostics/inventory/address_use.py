@@ -18,6 +18,7 @@ from vswitchctl.model.topology import AllowedPair, Topology, Vm
 from vswitchctl.model.views.objects import AddressView, HolderKind, NatView, RouteView, SubnetView
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
+from vswitchctl.topology.addresses.reservations import usable_reservations
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.joined_nics import effective
 from vswitchctl.topology.queries.dhcp import service_addresses
@@ -68,9 +69,12 @@ def subnet_views(
     """
     topology = stored.topology
     used_spans = defaultdict[str, list[Span]](list)
+    waiting_spans = defaultdict[str, list[Span]](list)
     for holding in _list_address_uses(stored, routes, translations):
         if holding.kind != "reserved":
             used_spans[holding.network].append(Span.of(holding.address))
+        elif holding.mac:
+            waiting_spans[holding.network].append(Span.of(holding.address))
     named_addresses = NamedAddresses(topology)
     for name, network in topology.networks.items():
         used = SpanSet(used_spans[name])
@@ -79,7 +83,7 @@ def subnet_views(
             used_here = used.overlapping(Span.of(str(pool.subnet)))
             size = _count_addresses(usable)
             unused = _count_addresses(without(usable, used_here))
-            free = pool.count_free(used_here)
+            free = pool.count_free([*used_here, *waiting_spans[name]])
             yield SubnetView(
                 topology=topology.name,
                 network=name,
@@ -121,6 +125,7 @@ def _list_address_uses(
             _network_addresses(topology),
             _router_addresses(routes, translations),
             _interface_addresses(stored),
+            _reserved_addresses(stored),
         )
     )
 
@@ -156,6 +161,20 @@ def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatVie
     for holding in chain(next_hops, translated):
         holdings.setdefault(holding._replace(source=None), holding)
     return holdings.values()
+
+
+def _reserved_addresses(stored: Stored) -> Iterator[_AddressUse]:
+    """Yield the addresses that wait for an absent NIC.
+
+    They belong to no entity, which hides them from tenants, because a reservation outlives its tenant.
+    """
+    if not stored.reservations:
+        return
+    in_use = {(use.network, use.address) for use in _interface_addresses(stored)}
+    for reservation in usable_reservations(stored.reservations, stored.declared):
+        for address in map(strip_prefix_length, reservation.addresses):
+            if (reservation.network, address) not in in_use:
+                yield _AddressUse(reservation.network, address, "reserved", "", "absent NIC", reservation.mac)
 
 
 def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:

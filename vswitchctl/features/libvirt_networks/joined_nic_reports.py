@@ -24,6 +24,7 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.runtime.memo import Latest, same
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
+from vswitchctl.topology.addresses.reservations import describe_yielded, reserved_macs
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)
@@ -33,6 +34,8 @@ SETTLED = scaled(60.0)
 
 The VM's holder keeps its records during this period.
 """
+
+_WARNING = ". Warning: "
 
 
 class JoinedNicReporter(Worker, Watcher):
@@ -163,6 +166,8 @@ class JoinedNicReporter(Worker, Watcher):
                 refused = Section.NODES.has(owner.entity)
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
                 self.record_event(NewEvent(kind, message, *owner))
+                if _WARNING in message:
+                    LOG.warning("%s", message, extra={"topology": owner.topology, "entity": owner.entity})
 
     def _log_refused_claims(self, intent: Intent) -> None:
         """Log a warning and record an event for each newly rejected VM NIC.
@@ -209,6 +214,7 @@ def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
         if not stored.joined_nics:
             continue
         declared = stored.declared.nodes
+        reserved = reserved_macs(stored.reservations, stored.declared)
         for node_name, node in stored.topology.nodes.items():
             if node_name in declared or not isinstance(node, Vm) or node.domain not in domains:
                 continue
@@ -218,6 +224,9 @@ def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
                 messages[owner] = (
                     f"{node.description} joined network '{interface.network}' (IP addresses: {addresses})"
                 )
+                warning = describe_yielded(reserved, interface.network, mac, interface.ip)
+                if warning:
+                    messages[owner] += _WARNING + warning
             entity = Section.NODES.id(node_name)
             if entity in stored.refused_nics:
                 messages[Owner(name, entity)] = f"{node.description}: {stored.refused_nics[entity]}"

@@ -6,11 +6,15 @@ from collections.abc import Iterator
 
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.network_state import find_obstacle, needs_definition
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks, ResourcePlan
+from vswitchctl.planning.declared.addresses import address_changes
+from vswitchctl.planning.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Wanted
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
@@ -76,4 +80,24 @@ def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
             )  # fmt: skip
 
 
-HOOKS = PlanHooks(plan_apply=plan_networks, plan_destroy=removed_networks)
+def renumbered_interfaces(change: HostChange) -> Iterator[InterruptionView]:
+    """Yield the interfaces of VMs and namespaces that lose an address."""
+    if change.after is None:
+        return
+    for changed in address_changes(change.before.topology, change.after.topology):
+        new = [strip_prefix_length(text) for text in changed.new]
+        lost = [address for address in map(strip_prefix_length, changed.old) if address not in new]
+        if lost:
+            result = ", ".join(new) or "no address"
+            yield InterruptionView(
+                kind=InterruptionKind.RENUMBERED,
+                entity=Section.INTERFACES.id(changed.interface),
+                endpoints=(changed.interface,),
+                addresses=tuple(lost),
+                message=f"renumbers {changed.name} from {', '.join(lost)} to {result}",
+            )
+
+
+HOOKS = PlanHooks(
+    interruptions=renumbered_interfaces, plan_apply=plan_networks, plan_destroy=removed_networks
+)

@@ -20,6 +20,7 @@ from vswitchctl.model.document.placement import (
 )
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end, split_source
+from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.model.topology import Group, Link, Topology, link_name
 
 Acls = Mapping[str, Sequence[Rule]]
@@ -76,6 +77,8 @@ class Stored:
     """The reason for each node that refers to a missing object, and so has no interfaces."""
     tenant_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
     """The UUID of each tenant's row, which tells the tenant from an earlier one of the same name."""
+    reservations: tuple[Reservation, ...] = field(default=(), compare=False)
+    """The addresses that wait for the return of their NICs, newest first."""
     maintenance: frozenset[str] = frozenset()
     """The topology's hosts that are in maintenance. A host that is shutting down also lists itself."""
 

@@ -8,10 +8,10 @@ from functools import cache
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.lease_time import lease_seconds
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_names
 from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
 from vswitchctl.model.views.plan import AddressChange
-from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.topology.addresses.reservations import JoinedAddresses, reservation_of, usable_reservations
 from vswitchctl.topology.joined_nics import effective
 from vswitchctl.topology.object_reuse import reuse_unchanged_objects, shares_layout
 from vswitchctl.topology.queries.dhcp import lease_time_of
@@ -27,23 +27,34 @@ def renumbered_joined_nics(stored: Stored, topology: Topology) -> tuple[JoinedNi
         return stored.joined_nics
     if shares_layout(reuse_unchanged_objects(topology, stored.declared), stored.declared):
         return stored.joined_nics
-    members = sorted(
-        effective(stored.joined_nics), key=lambda member: (member.network, member.domain, member.mac)
-    )
+    # A NIC names its network by the name in libvirt, so it follows a rename that keeps that name.
+    old_names = libvirt_names(stored.declared)
+    by_libvirt_name = {in_libvirt: name for name, in_libvirt in libvirt_names(topology).items()}
+    members = []
+    displaced = []
+    for member in sorted(effective(stored.joined_nics), key=lambda nic: (nic.network, nic.domain, nic.mac)):
+        network = by_libvirt_name.get(old_names.get(member.network, ""), member.network)
+        if network == member.network:
+            members.append(member)
+        else:
+            displaced.append(reservation_of(member, stored.declared))
+            members.append(member._replace(network=network, ip=""))
+    reservations = list(usable_reservations((*displaced, *stored.reservations), topology))
 
     @cache
-    def addresses_of(network: str) -> NetworkAddresses:
-        addresses = NetworkAddresses(topology, network)
+    def addresses_of(network: str) -> JoinedAddresses:
+        addresses = JoinedAddresses(topology, network, stored.generation + 1)
         for member in members:
             if member.network == network:
                 addresses.hold((member.domain, member.mac), member.ip.split())
+        addresses.reserve(reservations)
         return addresses
 
     def renumbered(member: JoinedNic) -> JoinedNic:
         if member.problem or member.network not in topology.networks:
             return member
         try:
-            chosen = addresses_of(member.network).choose(
+            chosen = addresses_of(member.network).assign(
                 (member.domain, member.mac), member.mac, member.ip.split()
             )
         except Conflict as error:

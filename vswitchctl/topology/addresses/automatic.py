@@ -247,7 +247,7 @@ class _PreviousAddresses:
         if self._former is None:
             return supplied_addresses
         stored_interface = self._former.interface(end)
-        if stored_interface is not None and stored_interface.network == interface.network:
+        if stored_interface is not None and self._is_same_network(stored_interface, interface):
             return (*supplied_addresses, *stored_interface.ip)
         if self._by_mac is None:
             renamed = (
@@ -260,6 +260,15 @@ class _PreviousAddresses:
                 for name, former_interface in renamed
             }
         return (*supplied_addresses, *self._by_mac.get((interface.network, mac), ()))
+
+    def _is_same_network(self, old: Interface, new: Interface) -> bool:
+        """Check whether an interface stays in its network, which may have been renamed."""
+        if old.network == new.network:
+            return True
+        former = self._former.networks.get(old.network) if self._former else None
+        if former is None or old.network in self._now.networks:
+            return False
+        return former.tenant == self._now.networks[new.network].tenant
 
 
 def _network_pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:

@@ -1,0 +1,210 @@
+"""Automatic addresses return after every way back, in a real database whose hosts report their VMs."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.database import cluster_hosts
+from tests.support.database.clients import SECONDS, Client, document_write
+from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
+from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
+from vswitchctl.intent import reservations
+from vswitchctl.intent.reserved_nics import reserve_host_addresses
+from vswitchctl.model.state.joined_nics import JoiningNic
+from vswitchctl.planning.declared.addresses import renumbered_joined_nics
+from vswitchctl.topology.joined_nics import with_joined_nics
+from vswitchctl.topology.load import load_text
+
+WEB = "web: {tenant: red, subnets: 10.1.0.0/24, range: 10.1.0.101-10.1.0.104, libvirt: lan}"
+NARROW = f"""
+name: site
+hosts: [hv1, hv2]
+tenants: {{red: {{}}, blue: {{}}}}
+networks:
+  {WEB}
+  other: {{tenant: red, subnets: 10.9.0.0/24}}
+nodes:
+  br1: {{kind: bridge, host: hv1}}
+  br2: {{kind: bridge, host: hv2}}
+"""
+WIDE = NARROW.replace("0.104", "0.250")
+"""A NIC that has joined the narrow range would get another address if it joined this one."""
+
+VMS = (1, 2, 3, 4)
+DESK = "  desk: {kind: namespace, tenant: red, bridge: br1, interfaces: {eth0: {network: web, ip: auto}}}\n"
+
+
+class Site:
+    """Each call uses a new client, which has therefore seen all earlier writes."""
+
+    def __init__(self, remote):
+        self.remote = remote
+
+    def on(self, host="hv1"):
+        return contextlib.closing(Client(self.remote, host=host, timeout=SECONDS))
+
+    def read(self):
+        with self.on() as client:
+            return client.read()["site"]
+
+    def apply(self, text):
+        with self.on() as client:
+            return client.write(load_text(text, "yaml").require(), {})
+
+    def report(self, numbers=VMS, network="web", host="hv2"):
+        """Report the VMs of a host, prune before and afterwards as a member may, and return the addresses."""
+        nics = [
+            JoiningNic("site", network, "", f"uuid-{n}", f"vm{n}", f"52:54:00:00:00:0{n}") for n in numbers
+        ]
+        with self.on(host) as client:
+            client.register()
+            client.prune_recoveries()
+            client.report_joined_nics(nics)
+        with self.on() as client:
+            client.prune_recoveries()
+            stored = client.read().get("site")
+        return {nic.name: nic.ip for nic in stored.joined_nics} if stored else {}
+
+    def change(self, text, network="web"):
+        """Apply a file, check the plan's prediction, and return the addresses."""
+        predicted = renumbered_joined_nics(self.read(), load_text(text, "yaml").require())
+        self.apply(text)
+        addresses = self.report(network=network)
+        assert {nic.name: nic.ip for nic in predicted} == addresses
+        return addresses
+
+
+@pytest.fixture
+def site():
+    with cluster_hosts.hosts(1) as (server,):
+        server.embedded.up_intent()
+        site = Site(server.remote)
+        site.apply(NARROW)
+        yield site
+
+
+@pytest.fixture
+def first(site):
+    addresses = site.report()
+    site.apply(WIDE)
+    return addresses
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        WIDE.replace("10.1.0.", "10.11.0."),
+        WIDE.replace("0.0/24, range: 10.1.0.101", "0.128/25, range: 10.1.0.130"),
+        WIDE.replace("libvirt: lan", "libvirt: lan, reserved: 10.1.0.101-10.1.0.110"),
+    ],
+    ids=["subnet", "smaller subnet", "reserved"],
+)
+def test_the_old_file_restores_renumbered_vms(site, first, mistake):
+    assert set(site.change(mistake).values()).isdisjoint(first.values())
+    assert site.change(WIDE) == first
+    assert site.change(WIDE.replace("10.9.", "10.8.")) == first, "the next change must not swap them again"
+
+
+def test_a_later_change_leaves_a_working_address_alone(site, first):
+    mistake = WIDE.replace("libvirt: lan", "libvirt: lan, reserved: 10.1.0.101-10.1.0.110")
+    second = site.change(mistake)
+    site.change(mistake.replace("10.9.", "10.8."))
+    assert site.change(WIDE) == second
+    assert site.read().reservations == ()
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [WIDE.replace(WEB.replace("0.104", "0.250"), ""), WIDE.replace(", libvirt: lan", ""), None],
+    ids=["network", "libvirt", "destroy"],
+)
+def test_vms_return_with_their_network(site, first, mistake):
+    if mistake:
+        site.apply(mistake)
+    else:
+        with site.on() as client:
+            client.delete("site")
+    assert site.report(()) == {}
+    site.apply(WIDE)
+    assert site.report() == first
+    assert site.read().reservations == ()
+
+
+def test_a_renamed_network_keeps_its_addresses(site, first):
+    assert site.change(WIDE.replace("web:", "front:"), "front") == first
+    assert site.change(WIDE) == first
+
+
+@pytest.mark.parametrize("name", ["web", "front"])
+def test_another_tenant_gets_no_reservation(site, first, name):
+    with site.on() as client:
+        client.delete("site")
+    site.report(())
+    site.apply(WIDE.replace("web: {tenant: red", f"{name}: {{tenant: blue"))
+    assert list(address_views(site.read(), (), ())) == []
+    assert set(site.report(network=name).values()).isdisjoint(first.values())
+
+
+def test_a_replaced_host_keeps_the_addresses_of_its_vms(site, first):
+    reserve_host_addresses(site.remote, "hv2")
+    assert site.report((), host="hv1") == first, "VMs that still run on the removed host stay connected"
+    assert site.report(()) == {}
+    stored = site.read()
+    listed = {f"{view.address}/24" for view in address_views(stored, (), ()) if view.kind == "reserved"}
+    assert listed == set(first.values())
+    assert next(subnet_views(stored, (), ())).free == 150 - len(VMS)
+    assert site.report() == first
+    site.report(())
+    assert site.read().reservations == (), "a deleted VM keeps nothing"
+
+
+def test_a_forgotten_host_keeps_the_addresses_of_its_vms(site, first):
+    site.apply(WIDE.replace(", hv2]", "]").replace("  br2: {kind: bridge, host: hv2}\n", ""))
+    with site.on() as client:
+        client.forget_host("hv2")
+    assert site.report(host="hv1") == first
+
+
+def test_a_declared_interface_gets_its_address_back(site):
+    def address(text):
+        return site.apply(text).topology.interface("desk:eth0").ip
+
+    own = address(NARROW + DESK)
+    assert address((WIDE + DESK).replace("10.1.0.", "10.11.0.")) != own
+    assert address(WIDE + DESK) == own
+    assert address((WIDE + DESK).replace("web", "front")) == own
+    with site.on() as client:
+        client.delete("site")
+    assert address(WIDE + DESK) == own
+
+
+def test_a_reservation_yields_with_a_warning(site):
+    site.report()
+    reserve_host_addresses(site.remote, "hv2")
+    site.report(())
+    with site.on() as client:
+        write = document_write(load_text(NARROW + DESK, "yaml").require(), {})
+        (warning,) = write.prepare(client.basis("site")).warnings
+    assert (warning.code, warning.entity) == ("reservation-yields", "interfaces/desk:eth0")
+
+
+def test_reservations_are_bounded(site, first, monkeypatch):
+    for subnet in range(20, 26):
+        site.change(WIDE.replace("10.1.0.", f"10.{subnet}.0."))
+    assert len(site.read().reservations) == reservations.MAX_PER_NIC * len(VMS)
+    monkeypatch.setattr(reservations, "MAX_PER_TENANT", len(VMS))
+    site.apply(WIDE)
+    assert {one.addresses[0][:6] for one in site.read().reservations} == {"10.25."}
+
+
+def test_the_plan_lists_renumbered_vms_as_interruptions(site, first):
+    before = site.read()
+    topology = load_text(WIDE.replace("10.1.0.", "10.11.0."), "yaml").require()
+    proposed = replace(before, topology=topology, document=None)
+    after = with_joined_nics(proposed, renumbered_joined_nics(before, topology))
+    found = renumbered_interfaces(SimpleNamespace(before=before, after=after))
+    assert {f"{one.addresses[0]}/24" for one in found} == set(first.values())

@@ -1,0 +1,183 @@
+"""Write and delete the reservations that keep the addresses of NICs through changes and lost hosts.
+
+docs/design/virtual-machines.md explains the rules.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+from uuid import UUID
+
+from vswitchctl.errors import Conflict
+from vswitchctl.intent.assignments import delete_rows
+from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
+from vswitchctl.intent.joined_nic_notes import NO_NOTES, RESERVATION, read_notes, reservation_note
+from vswitchctl.intent.own_rows import read_joined_nics
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import MEMBER
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.migrated_vms import CLUSTER
+from vswitchctl.model.state.reservations import Reservation
+from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.topology.addresses.ranges import Span
+from vswitchctl.topology.addresses.reservations import reservation_of, usable_reservations
+
+MAX_PER_NIC: Final = 4
+"""A NIC keeps at most this many reservations in one network, each for other subnets."""
+
+MAX_PER_TENANT: Final = 10_000
+"""A tenant keeps at most this many reservations in one topology, and loses the oldest first."""
+
+
+def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reservation]) -> list[Operation]:
+    """Return the operations that store reservations, and delete those that are replaced or over a limit.
+
+    `existing` lists the newest reservation first.
+    """
+    added = {(one.network, one.mac): one for one in new if one.addresses}
+    if not added:
+        return []
+    per_nic = Counter(added.keys())
+    per_tenant = Counter(one.tenant for one in added.values())
+    operations = []
+    for old in existing:
+        nic = old.network, old.mac
+        is_replaced = nic in added and _subnets(old.addresses) <= _subnets(added[nic].addresses)
+        if is_replaced or per_nic[nic] >= MAX_PER_NIC or per_tenant[old.tenant] >= MAX_PER_TENANT:
+            operations.append(reservation_note(topology, old).deletion())
+        else:
+            per_nic[nic] += 1
+            per_tenant[old.tenant] += 1
+    return operations + [reservation_note(topology, one).insertion() for one in added.values()]
+
+
+def _subnets(addresses: Iterable[str]) -> set[Span]:
+    return set(map(Span.of, addresses))
+
+
+def reserve_nics(tables: Any, stored: Stored, nics: Iterable[JoinedNic]) -> list[Operation]:
+    """Return the operations that reserve the addresses of joined NICs whose rows are deleted."""
+    name = stored.topology.name
+    new = (reservation_of(nic, stored.declared) for nic in nics)
+    return reserve(name, new, read_notes(tables).get(name, NO_NOTES).reservations)
+
+
+def reserve_displaced(tables: Any, before: Stored, after: Stored | None, generation: int) -> list[Operation]:
+    """Return the operations that reserve the addresses that a change takes away. None means `destroy`."""
+    name = before.topology.name
+    notes = read_notes(tables).get(name, NO_NOTES)
+    nics = Claims(read_joined_nics(tables).get(name, ()), notes, before.hosts, TakeoverClock()).rows
+    displaced = (
+        *_displaced_nics(nics, before, after),
+        *_displaced_endpoints(before.topology, after.topology if after else None),
+    )
+    return reserve(name, (one._replace(generation=generation) for one in displaced), notes.reservations)
+
+
+def _displaced_nics(nics: Iterable[JoinedNic], before: Stored, after: Stored | None) -> Iterator[Reservation]:
+    """Yield the addresses that joined NICs cannot keep. Only a MAC address's first NIC counts."""
+    winners: dict[tuple[str, str], JoinedNic] = {}
+    for nic in nics:
+        if nic.ip and nic.network in before.topology.networks:
+            winners.setdefault((nic.network, nic.mac), nic)
+    declared = set[str]()
+    if after is not None and winners:
+        declared = set(map(after.topology.endpoint_mac, after.topology.endpoints()))
+    pools: dict[str, NetworkAddresses] = {}
+    for nic in winners.values():
+        reservation = reservation_of(nic, before.topology)
+        if after is None or nic.mac in declared or not _stays_joined(nic, before, after):
+            yield reservation
+            continue
+        if nic.network not in pools:
+            pools[nic.network] = NetworkAddresses(after.topology, nic.network)
+        try:
+            kept = pools[nic.network].choose((nic.domain, nic.mac), nic.mac, reservation.addresses)
+        except Conflict:
+            kept = ()
+        pools[nic.network].release((nic.domain, nic.mac), kept)
+        yield reservation._replace(addresses=_without(reservation.addresses, kept))
+
+
+def _stays_joined(nic: JoinedNic, before: Stored, after: Stored) -> bool:
+    network = after.topology.networks.get(nic.network)
+    if network is None or network.libvirt != before.topology.networks[nic.network].libvirt:
+        return False
+    return after.concerns(nic.host)
+
+
+def _displaced_endpoints(before: Topology, after: Topology | None) -> Iterator[Reservation]:
+    """Yield the automatic addresses that declared interfaces lose.
+
+    A namespace that is removed from an unchanged network is deleted, whereas a VM still exists in libvirt.
+    """
+    for end, interface in before.endpoints().items():
+        network = before.networks.get(interface.network)
+        if not interface.chosen or network is None:
+            continue
+        successor = after.interface(end) if after else None
+        is_unchanged = after is not None and after.networks.get(interface.network) == network
+        if successor is None and is_unchanged and not isinstance(before.nodes[split_end(end).node], Vm):
+            continue
+        lost = _without(interface.chosen, successor.ip if successor else ())
+        if lost:
+            yield Reservation(interface.network, before.endpoint_mac(end), lost, network.tenant)
+
+
+def _without(addresses: Iterable[str], others: Iterable[str]) -> tuple[str, ...]:
+    excluded = set(map(strip_prefix_length, others))
+    return tuple(text for text in addresses if strip_prefix_length(text) not in excluded)
+
+
+def delete_orphans(tables: Any, known: Collection[str]) -> Iterator[Operation]:
+    """Delete the reservations of topologies that are not `known`, because no rollback can restore those."""
+    for name, notes in read_notes(tables).items():
+        if notes.reservations and name not in known:
+            yield delete_rows(MEMBER, host=CLUSTER, topology=name, problem=RESERVATION)
+
+
+def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
+    """Delete the reservations whose NICs have an address in each of the reserved subnets again."""
+    topology = stored.topology
+    # The hosts may not have followed the change yet, so their rows say nothing about its reservations.
+    candidates = [
+        one
+        for one in stored.reservations
+        if one.generation != stored.generation
+        and not (one.report and UUID(one.report) in tables[MEMBER].rows)
+    ]
+    if not candidates:
+        return
+    present = defaultdict[tuple[str, str], list[str]](list)
+    for end, interface in topology.endpoints().items():
+        present[interface.network, topology.endpoint_mac(end)] += interface.ip
+    macs = {mac for _, mac in present}
+    for reservation in candidates:
+        if reservation.mac in macs and _is_used(reservation, stored, present):
+            # A concurrent change may have renewed the reservation, which gives it another generation.
+            deletion = reservation_note(topology.name, reservation).deletion()
+            yield {**deletion, "where": [*deletion["where"], ["since", "==", reservation.generation]]}
+
+
+def _is_used(
+    reservation: Reservation, stored: Stored, present: Mapping[tuple[str, str], Sequence[str]]
+) -> bool:
+    for usable in usable_reservations([reservation], stored.declared):
+        addresses = present.get((usable.network, usable.mac), ())
+        missing = _without(reservation.addresses, addresses)
+        if not reservation.is_undone_by(stored.generation):
+            subnets = _subnets(addresses)
+            missing = tuple(text for text in missing if not _is_inside(text, subnets))
+        if not missing:
+            return True
+    return False
+
+
+def _is_inside(address: str, subnets: Iterable[Span]) -> bool:
+    span = Span.of(strip_prefix_length(address))
+    return any(subnet.covers(span) for subnet in subnets)

@@ -1,0 +1,179 @@
+"""Decides which reserved addresses count in a topology, and assigns addresses with regard to them.
+
+A reserved address returns to its MAC address. Another interface gets it only if no other address is free.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+
+from vswitchctl.errors import Conflict
+from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.reservations import Reservation
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.addresses.automatic import (
+    NetworkAddresses,
+    NoAddressLeft,
+    Taken,
+    changed_addresses,
+    with_chosen_addresses,
+)
+from vswitchctl.topology.addresses.ranges import Span
+from vswitchctl.topology.addresses.subnet_index import index_subnets
+from vswitchctl.topology.joined_nics import addresses as joined_addresses
+
+DISPLACED = (
+    "the NIC's reserved address {} was given to another NIC, and all other addresses are in use or reserved; "
+    "enlarge the network's range, or remove a VM"
+)
+
+_RESERVED = "reserved"
+
+
+def usable_reservations(reservations: Iterable[Reservation], topology: Topology) -> Iterator[Reservation]:
+    """Yield the reservations under the present names of their networks, with only the addresses that fit.
+
+    A reservation never counts in a network of another tenant. If its network is gone, it counts in the
+    tenant's networks that have the same subnet, because the network may have been renamed.
+    """
+    by_subnet: dict[tuple[str, Span], list[str]] | None = None
+    for reservation in reservations:
+        names = [reservation.network]
+        if reservation.network not in topology.networks:
+            if by_subnet is None:
+                by_subnet = _networks_by_subnet(topology)
+            names = []
+            for address in reservation.addresses:
+                names += by_subnet.get((reservation.tenant, Span.of(address)), ())
+        for name in dict.fromkeys(names):
+            network = topology.networks[name]
+            subnets = index_subnets(network.subnets)
+            addresses = tuple(
+                text for text in reservation.addresses if subnets.find(ip_address(strip_prefix_length(text)))
+            )
+            if addresses and reservation.tenant in ("", network.tenant):
+                yield reservation._replace(network=name, addresses=addresses)
+
+
+def _networks_by_subnet(topology: Topology) -> dict[tuple[str, Span], list[str]]:
+    names = defaultdict[tuple[str, Span], list[str]](list)
+    for name, network in topology.networks.items():
+        for subnet in network.subnets:
+            names[network.tenant, Span.of(subnet)].append(name)
+    return names
+
+
+def reserved_macs(reservations: Iterable[Reservation], topology: Topology) -> Taken:
+    """Map each reserved (network, IP address) to its MAC address. The first reservation wins."""
+    macs: dict[tuple[str, str], str] = {}
+    for reservation in usable_reservations(reservations, topology):
+        for address in reservation.addresses:
+            macs.setdefault((reservation.network, strip_prefix_length(address)), reservation.mac)
+    return macs
+
+
+def reservation_of(nic: JoinedNic, topology: Topology) -> Reservation:
+    """Return the reservation that would keep the present addresses of a joined NIC."""
+    network = topology.networks.get(nic.network)
+    return Reservation(nic.network, nic.mac, tuple(nic.ip.split()), network.tenant if network else "")
+
+
+def with_free_addresses(
+    topology: Topology, before: Topology, nics: Sequence[JoinedNic], reservations: Iterable[Reservation]
+) -> Topology:
+    """Assign the addresses for `ip: auto` around those of the joined NICs and of the reservations.
+
+    Raises NoAddressLeft.
+    """
+    taken = joined_addresses(nics)
+    renamed = (reservation_of(nic, before) for nic in nics if nic.network not in topology.networks)
+    reserved = reserved_macs((*renamed, *reservations), topology)
+    if not reserved:
+        return with_chosen_addresses(topology, before, taken)
+    in_use = set[tuple[str, str]]()
+    for interface in before.endpoints().values():
+        in_use.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
+    avoided = {address: mac for address, mac in reserved.items() if address not in in_use}
+    with suppress(NoAddressLeft):
+        return with_chosen_addresses(topology, before, {**avoided, **taken})
+    macs = set(map(topology.endpoint_mac, topology.endpoints()))
+    returning = {address: mac for address, mac in avoided.items() if mac in macs}
+    return with_chosen_addresses(topology, before, {**returning, **taken})
+
+
+def yielded_reservations(
+    topology: Topology, before: Topology, reservations: Sequence[Reservation]
+) -> Iterator[tuple[str, str]]:
+    """Yield each interface that is newly assigned an address of another MAC address, with a warning."""
+    changed = changed_addresses(topology, before) if reservations else {}
+    reserved = reserved_macs(reservations, topology) if changed else {}
+    for end, addresses in changed.items():
+        network = topology.endpoints()[end].network
+        warning = describe_yielded(reserved, network, topology.endpoint_mac(end), addresses)
+        if warning:
+            yield end, warning
+
+
+def describe_yielded(reserved: Taken, network: str, mac: str, addresses: Iterable[str]) -> str:
+    """Return a warning if one of a NIC's addresses is reserved for another MAC address, or else ''."""
+    for address in map(strip_prefix_length, addresses):
+        if reserved.get((network, address), mac) != mac:
+            return (
+                f"address {address} was reserved for an absent NIC, which loses it because network "
+                f"'{network}' has no other free address"
+            )
+    return ""
+
+
+class JoinedAddresses(NetworkAddresses):
+    """Assigns the addresses of one network to joined NICs. The hosts and the plan use the same rules."""
+
+    def __init__(self, topology: Topology, network: str, generation: int) -> None:
+        super().__init__(topology, network)
+        self._network = network
+        self._generation = generation
+        self._reservations = defaultdict[str, list[Reservation]](list)
+
+    def reserve(self, usable: Iterable[Reservation]) -> None:
+        """Hold the reserved addresses. Call this after holding the addresses that are in use."""
+        for reservation in usable:
+            if reservation.network == self._network:
+                self._reservations[reservation.mac].append(reservation)
+                self.hold((_RESERVED, reservation.mac), reservation.addresses)
+
+    def assign(
+        self, holder: object, mac: str, current: Sequence[str], former: Sequence[str] = ()
+    ) -> tuple[str, ...]:
+        """Return the addresses of a NIC, or raise Conflict if a subnet is full.
+
+        The NIC's `current` addresses come before its reserved ones, unless the change that replaced those has
+        just been undone. `former` addresses come last.
+        """
+        reserved: list[str] = []
+        restored: list[str] = []
+        for reservation in self._reservations.get(mac, ()):
+            reserved += reservation.addresses
+            if reservation.is_undone_by(self._generation):
+                restored += reservation.addresses
+        if reserved:
+            self.release((_RESERVED, mac), reserved)
+        kept = [*restored, *current, *reserved, *former]
+        try:
+            return self.choose(holder, mac, kept)
+        except Conflict:
+            if reserved and len(self._reservations) > 1:
+                # Each returning VM would otherwise take the address of the next one.
+                raise Conflict(DISPLACED.format(" ".join(reserved))) from None
+        for owner, reservations in self._reservations.items():
+            for reservation in reservations:
+                self.release((_RESERVED, owner), reservation.addresses)
+        try:
+            return self.choose(holder, mac, kept)
+        finally:
+            for owner, reservations in self._reservations.items():
+                for reservation in reservations:
+                    self.hold((_RESERVED, owner), reservation.addresses)
