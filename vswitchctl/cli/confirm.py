@@ -14,7 +14,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import console, print_json, print_text
+from vswitchctl.cli.common.output import can_ask, console, print_json, print_text
 from vswitchctl.errors import NotFound, Outdated
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
         terminal.print(f"generation {number} of topology {name} stays in effect and needs no confirmation")
         return
     expiry = f"{deadline.astimezone():%H:%M:%S}"
-    if json or not sys.stdin.isatty():
+    if json or not can_ask():
         terminal.print(
             f"{name}: the change will be rolled back at {expiry} unless confirmed; to keep the change, run: "
             f"vswitchctl confirm {name}"

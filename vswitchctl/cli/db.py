@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -13,6 +12,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, YesOption
 from vswitchctl.cli.common.output import (
     ask_yes_or_no,
+    can_ask,
     error_line,
     note_line,
     print_json,
@@ -142,7 +142,7 @@ def _confirm_losses(cluster: Cluster, members: list[str]) -> None:
         "joining the cluster would delete these topologies from this host, because the cluster does not "
         f"have them: {', '.join(lost)}"
     )
-    if not sys.stdin.isatty():
+    if not can_ask():
         raise UserError(
             message,
             (

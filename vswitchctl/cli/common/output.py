@@ -138,6 +138,11 @@ def print_record(value: BaseModel | Sequence[BaseModel] | dict[str, object]) -> 
     sys.stdout.flush()
 
 
+def can_ask() -> bool:
+    """Check whether standard input is a terminal. Python has no `sys.stdin` if the descriptor is closed."""
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
 def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bool:
     """Ask the user a yes/no question. If `abort` is true, answering no raises typer.Abort."""
     import typer
@@ -149,7 +154,7 @@ def require_consent(question: str, yes: bool) -> None:
     """Ask a question unless --yes is given. Raise UserError for the answer no, or without a terminal."""
     if yes:
         return
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not can_ask():
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
         raise UserError("nothing was changed")
