@@ -31,8 +31,11 @@ groups:
           summary: "The network of a VM on {{ $labels.instance }} does not work: {{ $labels.topology }}/{{ $labels.entity }}"
           description: Run 'vswitchctl status' on that host to see the reason and the remedy.
 
+      # The other hosts say who is in maintenance, and the last scrape of a target says which host it is.
       - alert: VswitchctlHostUnreachable
-        expr: up{job="vswitchctl"} == 0
+        expr: >
+          up{job="vswitchctl"} == 0 unless on (job, instance)
+          (last_over_time(vswitchctl_host_info[7d]) and on (job, name) vswitchctl_host_in_maintenance)
         for: 2m
         labels:
           severity: critical

@@ -2,13 +2,17 @@
 
 Each step is a function in `STEPS`, and continues where the previous step ended. To cover a new feature, add
 its keys to shop.yaml and a step that checks the feature with real packets.
+
+To try single steps after the shortest setup, name them in the environment: SITE_STEPS="resolve_names ...".
 """
 
 from __future__ import annotations
 
 import json
+import os
 import socket
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -23,6 +27,10 @@ from tests.support.installed.checks_steps import balance_connections
 from tests.support.installed.cluster_steps import form_the_cluster, replace_the_first_host
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
+from tests.support.installed.maintenance_steps import (
+    reboot_each_host_in_turn,
+    shut_down_the_nat_host_without_the_mode,
+)
 from tests.support.installed.mirror_steps import mirror_to_a_sensor
 from tests.support.installed.power_cut import start_one_host_after_a_power_cut, start_the_other_hosts
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
@@ -326,6 +334,8 @@ STEPS = (
     reboot_a_host,
     stay_away_from_the_host,
     migrate_back_to_the_rebooted_host,
+    reboot_each_host_in_turn,
+    shut_down_the_nat_host_without_the_mode,
     start_one_host_after_a_power_cut,
     start_the_other_hosts,
     replace_the_first_host,
@@ -335,12 +345,20 @@ STEPS = (
     find_nothing_left,
 )
 
+SHORTEST_SETUP = (install_the_package, form_the_cluster, let_libvirt_listen, apply_the_file, create_two_vms)
 
-@pytest.mark.timeout(2400)
+
+def chosen_steps() -> Sequence[Callable[[Site], None]]:
+    names = os.environ.get("SITE_STEPS", "").split()
+    by_name = {step.__name__: step for step in STEPS}
+    return (*SHORTEST_SETUP, *(by_name[name] for name in names)) if names else STEPS
+
+
+@pytest.mark.timeout(3000)
 @pytest.mark.parametrize("release", RELEASES, ids="debian{}".format)
 def test_a_site_from_installation_to_purge(hosts: Hosts, release: int) -> None:
     start = time.monotonic()
     site = Site(hosts, release)
-    for step in STEPS:
+    for step in chosen_steps():
         print(f"{time.monotonic() - start:4.0f} s: {step.__name__.replace('_', ' ')}")
         step(site)

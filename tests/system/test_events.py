@@ -28,6 +28,7 @@ from tests.support.waiting import until
 from vswitchctl.diagnostics.telemetry.metric_families import (
     DHCP_UP,
     FAMILIES,
+    MAINTENANCE,
     NAT_BYTES,
     NAT_DROPS,
     NAT_PACKETS,
@@ -37,7 +38,7 @@ from vswitchctl.diagnostics.telemetry.metric_families import (
 
 stack = fresh_stack
 
-ELSEWHERE = frozenset({PROBLEM, UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
+ELSEWHERE = frozenset({PROBLEM, MAINTENANCE, UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
 """This topology does not produce these metrics. The tests of faults, loops, DHCP and NAT check them."""
 
 __all__ = ["told"]

@@ -34,6 +34,7 @@ from vswitchctl.model.views.inventory import (
     TenantView,
     TopologyView,
 )
+from vswitchctl.model.views.maintenance import Dependency, MaintenanceView
 from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.membership import Announcement, ConnectivityView
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
@@ -272,6 +273,10 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     FILE,
     FileEdits(generation=6, edits=(FileEdit(op="set", path=("description",), value="the shop"),)),
     EditedFileView(before=FILE, text="name: web\ndescription: the shop\n"),
+    MaintenanceView(
+        name="hv3", maintenance=True, safe=False,
+        dependencies=(Dependency(kind="vms", reason="these VMs run on host hv3: web1"),),
+    ),
     recovery.LivenessView(name="hv3", seen=True, evidence="the host's daemon replies"),
     recovery.ReleaseView(
         domain="web1", uuid="7b1f6c0e-3a52-4c8e-9d41-5f0a2e6b8c17",

@@ -33,6 +33,8 @@ from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.dns_rules.views import LearnedAddressService
 from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.intent.full_replica import Database, read_including
+from vswitchctl.maintenance.service import Maintenance
+from vswitchctl.migration.destination_check import DestinationCheck, read_uplink_mtus
 from vswitchctl.migration.forwarding import RemoteMigrations
 from vswitchctl.migration.source_host import find_source_host
 from vswitchctl.migration.start import MigrationStarter
@@ -80,6 +82,7 @@ class Host:
         aborted: Callable[[str], None],
         process_problems: Callable[[], tuple[str, ...]],
         problem_monitor: ProblemMonitor,
+        maintenance: Maintenance,
         settings: Callable[[], Settings],
     ) -> None:
         """Create the services that the API routes call.
@@ -103,8 +106,14 @@ class Host:
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
         self.files = TopologyFiles(store, settings().pki_dir, settings().state_dir)
         self.vms = VmService(local_store, loop)
+        self.maintenance = maintenance
+        self.uplink_mtus: Callable[[], dict[str, int]] = lambda: read_uplink_mtus(local_store.read(), name)
+
+        def new_check() -> DestinationCheck:
+            return DestinationCheck(peers, self.health.views, maintenance.hosts())
+
         self.migration = MigrationStarter(
-            name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted
+            name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted, new_check
         )
         self.find_source_host = partial(find_source_host, loop.domains, local_store, store, peers)
         self.remote_migrations = partial(RemoteMigrations, local_store, peers)

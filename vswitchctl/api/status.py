@@ -25,6 +25,8 @@ from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.audited import audited_in_site
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.maintenance.absence import excuse_absences
+from vswitchctl.migration.cut_off_vms import name_cut_off_vms
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import View
@@ -75,8 +77,24 @@ def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = No
     subject = None if name is None else Subject(name, scope.intent, hosts, endpoints)
     topologies = scope.intent if subject is None else {key: intent[key] for key in subject.topologies}
     view, health = _status(host, peers, scope, topologies)
-    view = view.model_copy(update={"audited": audited_in_site(topologies)})
+    update = {
+        "audited": audited_in_site(topologies),
+        "problems": name_cut_off_vms(view.problems, health, scope.intent),
+        "unconfirmed": tuple(_describe_unconfirmed(host, topologies)),
+    }
+    view = view.model_copy(update=update)
     return weigh_status(view, health, scope.intent, endpoints, subject)
+
+
+def _describe_unconfirmed(host: Host, topologies: Collection[str]) -> Iterator[str]:
+    with suppress(Unreachable):  # The diagnostic checks report an unreachable database.
+        for change in host.store.unconfirmed() if topologies else ():
+            if change.topology in topologies:
+                yield (
+                    f"generation {change.generation} of topology {change.topology} is rolled back at "
+                    f"{change.until:%Y-%m-%d %H:%M:%S} UTC, unless you run: "
+                    f"vswitchctl confirm {change.topology}"
+                )
 
 
 def find_watched_problems(
@@ -97,7 +115,9 @@ def find_watched_problems(
     if own_store is not host.store and own_store.connected and host.name == min(known, default=""):
         with suppress(Unreachable):
             named_hosts |= read_named_hosts(settings)
-    scope = _Scope(known, intent, neighbours(host.name, known), named_hosts, is_background=True)
+    # The absence of a host in maintenance explains dead tunnels also on hosts that are not its neighbours.
+    asked = neighbours(host.name, known) | host.maintenance.hosts().intersection(known.keys() - {host.name})
+    scope = _Scope(known, intent, asked, named_hosts, is_background=True)
     return _status(host, peers, scope, intent)[0].problems
 
 
@@ -147,7 +167,8 @@ def _status(
     }
     if scope.is_background:
         parts = [part for part in parts if part.host == host.name]
-    return site_status(health, topologies, parts, findings, silent_topologies), health
+    status = site_status(health, topologies, parts, findings, silent_topologies)
+    return excuse_absences(status, host.maintenance.hosts() & {host.name, *scope.peers}, intent), health
 
 
 def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> Iterator[HealthView]:

@@ -14,6 +14,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, YesOption
 from vswitchctl.cli.common.output import (
     ask_yes_or_no,
+    can_ask,
     error_line,
     note_line,
     print_json,
@@ -21,6 +22,7 @@ from vswitchctl.cli.common.output import (
     print_text,
     warning_line,
 )
+from vswitchctl.cli.maintenance import maintenance
 from vswitchctl.errors import NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.runtime.time_scale import scaled
 
@@ -32,7 +34,7 @@ SETTLE_TIMEOUT: Final = scaled(120.0)
 
 NEW_CA_EFFECT: Final = "remote API clients need the new ca.crt, and remote switches need new certificates"
 
-group = typer.Typer(help="Create a cluster, and add and remove its hosts.", no_args_is_help=True)
+group = typer.Typer(help="Create a cluster, and add, maintain and remove its hosts.", no_args_is_help=True)
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the host in topology files.")]
 ADDRESS_HELP: Final = (
@@ -295,7 +297,10 @@ def status(
 def _print_status(view: MembershipView) -> None:
     if view.role == "standalone":
         print_text("This host belongs to no cluster. To create a cluster, run: vswitchctl cluster init")
-    rows: list[tuple[str, ...]] = [(host.name, host.address, host.role, host.state) for host in view.hosts]
+    rows: list[tuple[str, ...]] = []
+    for host in view.hosts:
+        state = f"{host.state}, in maintenance" if host.maintenance else host.state
+        rows.append((host.name, host.address, host.role, state))
     for invitation in view.invitations:
         role = "eligible" if invitation.eligible else "host"
         rows.append((invitation.name, "", role, f"invited until {invitation.expires:%Y-%m-%d %H:%M} UTC"))
@@ -305,6 +310,9 @@ def _print_status(view: MembershipView) -> None:
         warning_line(warning)
     for problem in view.problems:
         error_line(problem)
+
+
+group.command()(maintenance)
 
 
 @group.command()
@@ -348,7 +356,7 @@ def _confirm_removal(name: str, yes: bool) -> None:
     if yes:
         return
     effect = f"removing host {name} replaces the CA, so {NEW_CA_EFFECT}"
-    if not sys.stdin.isatty():
+    if not can_ask():
         raise UserError(effect, "add --yes to remove the host")
     ask_yes_or_no(f"{effect}. Continue?", abort=True)
 

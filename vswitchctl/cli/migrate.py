@@ -11,8 +11,10 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.interrupted_migration import ended_by_interrupt
-from vswitchctl.cli.common.output import print_json, print_table, print_text
+from vswitchctl.cli.common.output import note_line, print_json, print_table, print_text
+from vswitchctl.cli.maintenance import read_report
 from vswitchctl.cli.migration_progress import show_progress
+from vswitchctl.errors import VswitchctlError
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.vms import EvacuationProgress, MigrationProgress
@@ -123,6 +125,13 @@ SkipPortCheck = Annotated[
         ),
     ),
 ]
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force",
+        help="Migrate even to a host that is in maintenance, or on which the VM would lose a network.",
+    ),
+]
 
 
 def migrate(
@@ -168,6 +177,7 @@ def migrate(
     auto_converge: AutoConverge = False,
     time_limit: TimeLimit = None,
     skip_port_check: SkipPortCheck = False,
+    force: Force = False,
     json: JsonOption = False,
 ) -> None:
     """Migrate a VM to another host.
@@ -196,7 +206,7 @@ def migrate(
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
         copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
-        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check,
+        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
     )  # fmt: skip
     with (
         context.client(ctx, source) as client,
@@ -235,7 +245,7 @@ def evacuate(
             metavar="HOST",
             help=(
                 "A destination host. You can repeat this option. Default: all hosts that have a bridge for "
-                "the VM."
+                "the VM. A host is skipped if it is in maintenance, or if the VM would lose a network there."
             ),
         ),
     ] = None,
@@ -253,6 +263,7 @@ def evacuate(
     auto_converge: AutoConverge = False,
     time_limit: TimeLimit = None,
     skip_port_check: SkipPortCheck = False,
+    force: Force = False,
     json: JsonOption = False,
 ) -> None:
     """Migrate all VMs of a host to other hosts.
@@ -270,12 +281,14 @@ def evacuate(
     from vswitchctl.model.views.vms import EvacuationRequest
 
     request = EvacuationRequest(
-        to=tuple(to or ()), parallel=parallel, tunnelled=tunnelled, tls=tls,
+        parallel=parallel, tunnelled=tunnelled, tls=tls,
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
         copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
-        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check,
+        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
     )  # fmt: skip
+    if to:
+        request = EvacuationRequest(to=tuple(to), parallel=parallel, **request.way())
     results: dict[str, EvacuationProgress] = {}
     with (
         context.client(ctx, host) as client,
@@ -295,8 +308,30 @@ def evacuate(
         )
     else:
         print_text(f"host {host} has no VMs")
+    if not json:
+        _note_remaining_work(ctx, host)
     if any(result.phase != "done" for result in results.values()):
         raise typer.Exit(1)
+
+
+def _note_remaining_work(ctx: typer.Context, host: str) -> None:
+    """Name the maintenance command, unless the host is known to have no work apart from its VMs."""
+    from vswitchctl.model.views.inventory import HostView
+
+    try:
+        with context.client(ctx) as client:
+            name = client.list("/hosts", HostView, host=host)[0].name if host == "." else host
+            view = read_report(client, name)
+    except VswitchctlError as error:
+        note_line(f"cannot check whether host {host} has other work, such as gateways: {error.message}")
+        return
+    work = [
+        dependency.reason for dependency in view.dependencies if dependency.kind not in ("vms", "namespaces")
+    ]
+    if work:
+        note_line(
+            f"{'; '.join(work)}. Before you switch it off, run: vswitchctl cluster maintenance {view.name}"
+        )
 
 
 def _format_result(result: EvacuationProgress) -> str:

@@ -140,6 +140,10 @@ def _closing_lines(view: StatusView) -> Iterator[str]:
         yield f"Not checked: {reason}"
     if view.audited:
         yield f"Not protected: the ACLs of {_join_names(view.audited)} are in audit mode."
+    for host in view.maintenance:
+        yield f"In maintenance: {host.reason}."
+    for change in view.unconfirmed:
+        yield f"Not confirmed: {change}"
     if view.warnings:
         yield f"'vswitchctl doctor' reports {counted(view.warnings, 'warning')}."
     count = len(view.problems)
@@ -147,5 +151,7 @@ def _closing_lines(view: StatusView) -> Iterator[str]:
         yield f"There are {count} problems. The first {MAX_PROBLEMS} are shown, and --json lists all of them."
     elif count:
         yield "There is 1 problem." if count == 1 else f"There are {count} problems."
+    elif view.maintenance:
+        yield "There is no problem apart from the maintenance."
     else:
         yield f"No problem concerns {_join_names(view.subjects)}." if view.subjects else "All is well."

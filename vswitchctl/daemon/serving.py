@@ -21,6 +21,7 @@ from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.loop_setup import ChangeNotifier
 from vswitchctl.daemon.readiness import report_ready
+from vswitchctl.daemon.shutdown import delay_stop_at_shutdown
 from vswitchctl.diagnostics.doctor.collect import Doctor
 from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
@@ -33,6 +34,7 @@ from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reporter import Reporter
+from vswitchctl.maintenance.service import Maintenance
 from vswitchctl.membership.runtime import start_membership
 from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.coordinator import MigrationCoordinator
@@ -90,6 +92,7 @@ def serve_api(
     )
     coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
     problem_monitor = ProblemMonitor(lambda: find_watched_problems(host, peers, local_store, settings))
+    maintenance = Maintenance(settings, local_store, loop, peers)
     host: Host = Host(
         name=settings.host,
         store=site_store,
@@ -105,9 +108,11 @@ def serve_api(
         aborted=coordinator.aborted,
         process_problems=_monitor_process_problems(settings, local_store, restart_events, stack),
         problem_monitor=problem_monitor,
+        maintenance=maintenance,
         settings=lambda: place.settings,
     )
     notifier.subscribe(coordinator.wake)
+    notifier.subscribe(maintenance.wake)
     workers: list[BackgroundWorker] = [
         coordinator,
         *create_feature_workers(context),
@@ -121,6 +126,7 @@ def serve_api(
             journal=journal,
         ),
         problem_monitor,
+        maintenance,
     ]
     for worker in workers:
         stack.callback(worker.close)
@@ -129,7 +135,12 @@ def serve_api(
         worker.start()
     app = create_app(host, TokenService(local_store), limits, peers)
     tcp = [Tcp(addresses, files) for addresses, files in listening]
-    serve(app, settings.api_socket, ready=report_ready, tcp=tcp, limits=limits)
+
+    def on_ready() -> None:
+        delay_stop_at_shutdown(maintenance.hand_over_for_shutdown)
+        report_ready()
+
+    serve(app, settings.api_socket, ready=on_ready, tcp=tcp, limits=limits)
 
 
 def _create_migration_coordinator(

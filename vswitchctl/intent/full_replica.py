@@ -90,6 +90,9 @@ class FullReplica:
             )
         return stored
 
+    def maintenance(self) -> frozenset[str]:
+        return self._own.maintenance()
+
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
         return self._own.unconfirmed()
 

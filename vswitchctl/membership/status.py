@@ -46,6 +46,7 @@ class ClusterHostView(View):
     role: Literal["member", "eligible", "host"] = "host"
     state: str
     closed_ports: tuple[int, ...] = ()
+    maintenance: bool = False
 
 
 class InvitationView(View):
@@ -101,11 +102,12 @@ def read_status(settings: Settings) -> MembershipView:
     with Identity(settings.pki_dir).shown():
         roster = store.read()
         versions = store.daemon_versions()
+        maintenance = store.maintenance()
     connections = survey(settings, roster)
     faults = {
         name: next(_find_faults(settings, connections, name, servers), None) for name in roster.contacts
     }
-    hosts = [_describe_host(connections, name, fault) for name, fault in faults.items()]
+    hosts = [_describe_host(connections, name, fault, name in maintenance) for name, fault in faults.items()]
     hosts += [
         ClusterHostView(name=name, state=f"not registered (release {version})")
         for name, version in sorted(versions.items())
@@ -211,7 +213,9 @@ def _closed_ports_fault(settings: Settings, name: str, location: Location, close
     return _Fault(f"unreachable on {ports}", problem)
 
 
-def _describe_host(connections: Survey, name: str, fault: _Fault | None) -> ClusterHostView:
+def _describe_host(
+    connections: Survey, name: str, fault: _Fault | None, maintenance: bool
+) -> ClusterHostView:
     roster = connections.roster
     return ClusterHostView(
         name=name,
@@ -219,6 +223,7 @@ def _describe_host(connections: Survey, name: str, fault: _Fault | None) -> Clus
         role=_role_of(roster, name),
         state=fault.state if fault else "ready",
         closed_ports=tuple(sorted(connections.closed_ports(name))),
+        maintenance=maintenance,
     )
 
 

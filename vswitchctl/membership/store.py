@@ -40,6 +40,10 @@ class RosterStore:
         """Return the records, which may be outdated if this member has no quorum. Raises NotFound."""
         return _decode(self._read_rows())
 
+    def maintenance(self) -> set[str]:
+        """Return the hosts that are in maintenance."""
+        return {name for kind, name in self._read_rows() if kind == MAINTENANCE}
+
     def has_quorum(self) -> bool:
         return self._server.wait(0, "==", {"connected": True})
 

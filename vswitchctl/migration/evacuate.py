@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from queue import Queue
 
@@ -20,6 +20,8 @@ NO_DESTINATION_MESSAGE = (
     "destination with --to HOST"
 )
 
+FORCE_REMEDY = "see 'vswitchctl status', or accept the risk with --force"
+
 
 class Evacuation:
     """Migrates all VMs and movable namespaces off a host.
@@ -33,15 +35,18 @@ class Evacuation:
         abort: Callable[[str], None],
         goals: Mapping[str, str],
         request: EvacuationRequest,
+        skipped: Mapping[str, Sequence[str]],
     ) -> None:
         """Prepare the evacuation of a host.
 
-        `goals` maps each VM or namespace to its destination host, or to '' if no host is suitable.
+        `goals` maps each VM or namespace to its destination host, or to '' if no host is suitable. `skipped`
+        says for each of them why hosts were found unfit.
         """
         self._migrate = migrate
         self._abort = abort
         self._destinations = goals
         self._request = request
+        self._skipped = skipped
         self._stopping = threading.Event()
         self._progress: Queue[EvacuationProgress | None] = Queue()
         """The progress of all migrations. Each migration adds None when it has ended."""
@@ -56,7 +61,9 @@ class Evacuation:
         Closing the generator aborts the evacuation.
         """
         for guest, to in self._destinations.items():
-            yield EvacuationProgress(guest=guest, to=to, phase="waiting")
+            skipped = "; ".join(self._skipped[guest])
+            warning = f"skipping unfit hosts: {skipped}" if to and skipped else ""
+            yield EvacuationProgress(guest=guest, to=to, phase="waiting", warning=warning)
         with ThreadPoolExecutor(self._request.parallel, "evacuation") as threads:
             futures = [threads.submit(self._move, guest, to) for guest, to in self._destinations.items()]
             for future in futures:
@@ -71,7 +78,10 @@ class Evacuation:
 
     def _move(self, guest: str, to: str) -> None:
         try:
-            if not to:
+            if not to and self._skipped[guest]:
+                reasons = "; ".join(self._skipped[guest])
+                self._report_failure(guest, to, f"no destination is fit: {reasons}; {FORCE_REMEDY}")
+            elif not to:
                 self._report_failure(guest, to, NO_DESTINATION_MESSAGE)
             elif self._stopping.is_set():
                 self._report_failure(guest, to, "the evacuation was aborted before this migration started")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote, unquote
 
 import httpx
@@ -15,6 +15,7 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import Conflict, Forbidden, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.migration.result import Progress, with_warnings
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
@@ -32,8 +33,6 @@ PROGRESS_TIMEOUT: Final = scaled(300.0)
 EVACUATION_PATH: Final = "/api/v1/evacuation"
 
 _NETWORK_URI: Final = re.compile(r"qemu(\+(tls|tcp|ssh))?://(\w[\w.-]*@)?[\w\[][\w.:\]-]*/system")
-
-Progress = TypeVar("Progress", bound=MigrationProgress)
 
 
 def check_forwarded_uris(request: MigrationRequest) -> None:
@@ -97,9 +96,14 @@ class RemoteMigrations:
         source = self._peers.registered().get(self._source_host)
         if source:
             request.check_release(self._source_host, source.version)
+        warnings = [
+            f"the destination was not checked, because host {host} runs a release before 0.10.0"
+            for host in hosts_before((0, 10, 0), [self._source_host], self._peers.registered())
+        ]
         with self._send("POST", path, request.model_dump_json(exclude_defaults=True).encode()) as response:
-            for line in response.iter_lines():
-                yield view.model_validate_json(line)
+            yield from with_warnings(
+                (view.model_validate_json(line) for line in response.iter_lines()), warnings
+            )
 
     @contextmanager
     def _send(self, method: str, path: str, content: bytes = b"") -> Iterator[httpx.Response]:

@@ -1,9 +1,10 @@
-"""Add the record of a live migration, with its downtime, to the last progress message."""
+"""Add warnings and the record of a live migration, with its downtime, to its progress messages."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Generator
+from collections.abc import Callable, Collection, Generator, Sequence
 from contextlib import closing, suppress
+from typing import TypeVar
 
 from vswitchctl.errors import Aborted, Unreachable
 from vswitchctl.intent.full_replica import Database
@@ -17,6 +18,20 @@ RECORD_TIMEOUT = scaled(15.0)
 
 The timeout is generous, because a busy host is slow to write the record.
 """
+
+Progress = TypeVar("Progress", bound=MigrationProgress)
+
+
+def with_warnings(steps: Generator[Progress], warnings: Sequence[str]) -> Generator[Progress]:
+    """Show warnings in the first progress message, and repeat them in the notes of each result."""
+    with closing(steps):
+        for number, step in enumerate(steps):
+            update: dict[str, object] = {}
+            if warnings and number == 0:
+                update["warning"] = "; ".join(filter(None, (*warnings, step.warning)))
+            if step.phase == "done":
+                update["notes"] = (*step.notes, *warnings)
+            yield step.model_copy(update=update)
 
 
 def with_record(

@@ -14,14 +14,15 @@ from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.allocation import claims
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.migration.evacuate import Evacuation
+from vswitchctl.migration.destination_check import DestinationCheck, Guest
+from vswitchctl.migration.evacuate import FORCE_REMEDY, Evacuation
 from vswitchctl.migration.evacuation_targets import assign_destinations
-from vswitchctl.migration.result import with_record
+from vswitchctl.migration.result import with_record, with_warnings
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.state.hosts import PeerRequest
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.model.views.inventory import HostView
 from vswitchctl.model.views.vms import (
@@ -59,6 +60,7 @@ class MigrationStarter:
         peers: Peers | None,
         hand_over: Callable[[str, str, str], None],
         aborted: Callable[[str], None],
+        new_check: Callable[[], DestinationCheck],
     ) -> None:
         """Create the object that starts migrations away from the local host `host`.
 
@@ -66,6 +68,7 @@ class MigrationStarter:
         - `domains` returns the libvirt driver, or raises UserError if libvirt is not configured.
         - `hand_over(topology, node, host)` moves a namespace to another host.
         - `aborted` is called with the ID of each migration that an operator aborts.
+        - `new_check` begins a check of destinations.
         """
         self._host = host
         self._read = read
@@ -74,21 +77,25 @@ class MigrationStarter:
         self._peers = peers
         self._hand_over = hand_over
         self._aborted = aborted
+        self._new_check = new_check
         self._evacuating = threading.Lock()
         self._evacuation: Evacuation | None = None
 
     def migrate(self, domain: str, request: MigrationRequest) -> Generator[MigrationProgress]:
         """Migrate a VM or namespace to another host, and return a generator of progress messages.
 
-        Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
+        Raise NotFound or UserError for an invalid request, Conflict for an unfit destination, and Unreachable
+        if a host does not reply.
         """
         _check_options(request)
         hosts = self._store.hosts()
         if request.to not in hosts:
             raise NotFound(f"unknown host '{request.to}'", suggest_name(request.to, hosts, "the hosts are:"))
-        topology = self._namespaces().get(domain)
-        if topology is not None:
-            return self._send(topology, domain, request.to)
+        stored = self._namespaces().get(domain)
+        if stored is not None:
+            self._check_namespace(stored.topology, domain, request.to)
+            warnings = self._check_destination(domain, [(stored, domain)], request)
+            return with_warnings(self._send(stored.topology, domain, request.to), warnings)
         domains = self._domains()
         matches = [vm for vm in domains.read().domains if domain in (vm.name, vm.uuid)]
         guest = matches[0] if matches else None
@@ -104,11 +111,23 @@ class MigrationStarter:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
         address = split_socket_address(hosts[request.to].address).host
         uri, transfer = self._migration_uris(request, address)
+        warnings = [] if guest is None else self._check_destination(domain, self._nodes_of(guest), request)
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
+        steps = with_warnings(steps, warnings)
         # A stopped VM gets no migration record, because its ports move only when it starts again.
         if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
+
+    def _check_destination(self, name: str, guest: Guest, request: MigrationRequest) -> list[str]:
+        """Return the warnings about the destination. Raise Conflict if it is unfit, unless it is forced."""
+        fitness = self._new_check().judge(guest, request.to)
+        if fitness.faults and not request.force:
+            raise Conflict(
+                f"host '{request.to}' is not fit for '{name}': {'; '.join(fitness.faults)}",
+                f"choose another host, {FORCE_REMEDY}",
+            )
+        return [*fitness.faults, *fitness.doubts]
 
     def _check_movable_from_here(self, guest: str) -> None:
         """Raise UserError if `guest` is on another host, or is a namespace that is not movable.
@@ -131,7 +150,7 @@ class MigrationStarter:
                         "set 'movable: true' for the namespace in the topology file",
                     )
 
-    def _namespaces(self) -> Mapping[str, Topology]:
+    def _namespaces(self) -> Mapping[str, Stored]:
         """Map the name of each movable namespace on this host to its topology."""
         namespaces = {}
         for stored in self._read().values():
@@ -140,14 +159,11 @@ class MigrationStarter:
                 if host == self._host and topology.hosts:
                     node = topology.nodes[name]
                     if isinstance(node, Namespace) and node.movable:
-                        namespaces[name] = topology
+                        namespaces[name] = stored
         return namespaces
 
-    def _send(self, topology: Topology, node: str, to: str) -> Generator[MigrationProgress]:
-        """Move the network configuration of a namespace to another host.
-
-        The processes of the namespace stay on this host, in an unnamed namespace.
-        """
+    def _check_namespace(self, topology: Topology, node: str, to: str) -> None:
+        """Raise UserError or Conflict if the topologies have no place for a namespace on host `to`."""
         if to == self._host:
             raise UserError(
                 f"namespace '{node}' is already on host '{to}'",
@@ -164,6 +180,12 @@ class MigrationStarter:
                     f"topology '{name}' already has a namespace named '{node}' on host '{to}'",
                     "rename one of the two namespaces",
                 )
+
+    def _send(self, topology: Topology, node: str, to: str) -> Generator[MigrationProgress]:
+        """Move the network configuration of a namespace to another host.
+
+        The processes of the namespace stay on this host, in an unnamed namespace.
+        """
         began = time.monotonic()
         yield MigrationProgress(phase="starting")
         self._hand_over(topology.name, node, to)
@@ -213,12 +235,16 @@ class MigrationStarter:
 
         Return None if the domain is in no topology, and may therefore migrate to any host.
         """
-        allowed = []
+        allowed = [find_destination_hosts(stored.topology, name) for stored, name in self._nodes_of(domain)]
+        return frozenset.intersection(*allowed) if allowed else None
+
+    def _nodes_of(self, domain: Domain) -> Guest:
+        nodes = []
         for stored in self._read().values():
             for name, node in stored.topology.nodes.items():
                 if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid):
-                    allowed.append(find_destination_hosts(stored.topology, name))
-        return frozenset.intersection(*allowed) if allowed else None
+                    nodes.append((stored, name))
+        return nodes
 
     def evacuate(self, request: EvacuationRequest) -> Generator[EvacuationProgress]:
         """Migrate all VMs and movable namespaces to other hosts, and yield the progress.
@@ -240,18 +266,34 @@ class MigrationStarter:
                 "wait until the current evacuation has finished",
             )
         try:
-            choices = {}
-            for name, domain in self._guests().items():
-                choices[name] = self._possible_destinations(domain, request.to)
-            for name, topology in self._namespaces().items():
-                allowed = find_destination_hosts(topology, name)
-                choices[name] = _restrict_destinations(allowed, request.to) - {self._host}
-            assignments = assign_destinations(choices)
-            self._evacuation = Evacuation(self.migrate, self.abort, assignments, request)
+            self._evacuation = self._plan_evacuation(request)
             yield from self._evacuation.run()
         finally:
             self._evacuation = None
             self._evacuating.release()
+
+    def _plan_evacuation(self, request: EvacuationRequest) -> Evacuation:
+        """Choose among the fit hosts. Each migration checks its destination again when it starts."""
+        guests: dict[str, Guest] = {}
+        choices = {}
+        for name, domain in self._guests().items():
+            guests[name] = self._nodes_of(domain)
+            choices[name] = self._possible_destinations(domain, request.to)
+        for name, stored in self._namespaces().items():
+            guests[name] = [(stored, name)]
+            allowed = find_destination_hosts(stored.topology, name)
+            choices[name] = _restrict_destinations(allowed, request.to) - {self._host}
+        check = self._new_check()
+        check.ask(frozenset[str]().union(*choices.values()))
+        skipped: dict[str, list[str]] = {}
+        for name, guest in guests.items():
+            verdicts = {host: check.judge(guest, host) for host in sorted(choices[name])}
+            fit = frozenset(host for host, fitness in verdicts.items() if not fitness.faults)
+            skipped[name] = []
+            if fit or not request.force:
+                choices[name] = fit
+                skipped[name] = [fitness.faults[0] for fitness in verdicts.values() if fitness.faults]
+        return Evacuation(self.migrate, self.abort, assign_destinations(choices), request, skipped)
 
     def abort_evacuation(self) -> None:
         """Abort the evacuation and its running migrations. Raise NotFound if no evacuation is running."""

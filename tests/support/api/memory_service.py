@@ -50,6 +50,7 @@ from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
+from vswitchctl.model.views.maintenance import MaintenanceView
 from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.plan import ChangeView, FlowCount, ImpactView, PlanView
@@ -223,6 +224,12 @@ class MemoryService(DeclaredService):
             observe=lambda name: LivenessView(name=name, seen=False),
             release=lambda domain: ReleaseView(domain=self._domain(domain), uuid="", nics=()),
         )
+        self.maintenance = Capability(
+            hosts=frozenset,
+            set_mode=lambda name, active: None,
+            report=lambda name: MaintenanceView(name=name, maintenance=True, safe=True),
+        )
+        self.uplink_mtus = dict
         self.captures = MemoryCaptures()
         self.find_source_host = lambda _name: self.name
         self.remote_migrations = lambda _host: self.migration
@@ -242,7 +249,10 @@ class MemoryService(DeclaredService):
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(
-            migrations=lambda: self.migration_views, read=MemoryStore(self).read, connected=True
+            migrations=lambda: self.migration_views,
+            read=MemoryStore(self).read,
+            connected=True,
+            unconfirmed=tuple,
         )
         self.acl_counters = self.local_acl_counters = Capability(rules=self._rules)
         self.learned_addresses = lambda *_: self.learned_views

@@ -112,6 +112,9 @@ OPERATIONS = {
     "release_vm": "POST /vms/{domain}/release",
     "get_connectivity": "GET /hosts:connectivity",
     "announce_address": "POST /hosts:announce",
+    "get_maintenance": "GET /hosts/{name}/maintenance",
+    "begin_maintenance": "PUT /hosts/{name}/maintenance",
+    "end_maintenance": "DELETE /hosts/{name}/maintenance",
     "get_liveness": "GET /hosts/{name}/liveness",
     "migrate_vm": "POST /vms/{domain}/migration",
     "abort_migration": "DELETE /vms/{domain}/migration",
@@ -121,6 +124,8 @@ OPERATIONS = {
 """Clients are generated from these names: they stay."""
 
 SILENT = {
+    "begin_maintenance",
+    "end_maintenance",
     "get_topology_schema",
     *("follow_operation", "follow_dropped_packets", "scrape_metrics", "get_topology_text"),
     *("attach_nic", "detach_nic", "revoke_token", "abort_migration", "abort_evacuation"),

@@ -81,6 +81,7 @@ WITHOUT = {
     *("GET /topologies/{topology}/qos/{name}", "GET /topologies/{topology}/routers/{name}"),
     *("GET /map", "GET /caller", "POST /topologies:read", "GET /topologies/{topology}:text"),
     *("GET /topologies:history", "GET /events:latest", "GET /protections", "GET /hosts/{name}/liveness"),
+    "GET /hosts/{name}/maintenance",
     *(
         "POST /topologies/{topology}/nodes/{name}:plan",
         "POST /topologies/{topology}/nodes/{name}:plan-delete",

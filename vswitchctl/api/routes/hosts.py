@@ -101,9 +101,8 @@ def own_views(host: Host, known: StoredHosts) -> list[HostView]:
         if row is None:
             views.append(view)
         else:
-            views.append(
-                view.model_copy(update={"address": row.address, "database": row.database, "time": now})
-            )
+            update = {"address": row.address, "database": row.database, "time": now}
+            views.append(view.model_copy(update={**update, "uplink_mtus": host.uplink_mtus()}))
     return views
 
 
@@ -148,7 +147,11 @@ def hosts(
     own = own_views(host, known)
     awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
     views = _mark_split_brain((*own, *others, *awaited))
-    return tuple(view.model_copy(update={"labels": labels.get(view.name, {})}) for view in views)
+    maintenance = host.maintenance.hosts()
+    return tuple(
+        view.model_copy(update={"labels": labels.get(view.name, {}), "maintenance": view.name in maintenance})
+        for view in views
+    )
 
 
 @router.get(":connectivity")

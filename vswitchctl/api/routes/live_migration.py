@@ -19,6 +19,7 @@ from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.migration.forwarding import RemoteMigrations, check_forwarded_uris
+from vswitchctl.migration.result import with_warnings
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.vms import (
@@ -119,7 +120,12 @@ async def evacuate(
     The stream has one line for each step of each VM. If a VM cannot be migrated, its last line has the phase
     'failed' and gives the reason. Closing the connection aborts the migrations in progress.
     """
-    return await _start_progress_stream(waiting, lambda: _migrations_of(host, source).evacuate(request))
+    # An empty list cannot be refused, because the clients of release 0.9.0 send it instead of omitting it.
+    is_empty = "to" in request.model_fields_set and not request.to
+    warnings = ["the list of destinations is empty, so every suitable host is used"] if is_empty else []
+    return await _start_progress_stream(
+        waiting, lambda: with_warnings(_migrations_of(host, source).evacuate(request), warnings)
+    )
 
 
 @router.delete("/evacuation", operation_id="abort_evacuation", status_code=HTTPStatus.NO_CONTENT)

@@ -79,6 +79,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "cluster init": "Create a cluster on the first host.",
         "cluster invite hv2 --eligible": "Print a token for hv2.",
         "cluster join -": "Join the cluster on hv2, and read the token from standard input.",
+        "cluster maintenance hv2": "Prepare hv2 for a reboot.",
         "cluster set-address 198.51.100.2": "Give this host a new address.",
     },
     "token": {

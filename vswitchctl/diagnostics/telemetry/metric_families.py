@@ -76,6 +76,18 @@ PROBLEM = Family(
         "problem. The label 'severity' has the value 'down', 'degraded' or 'unknown'."
     ),
 )
+HOST_INFO = Family(
+    "vswitchctl_host_info",
+    "gauge",
+    ("name",),
+    "The value is always 1, and the label is the name of this host.",
+)
+MAINTENANCE = Family(
+    "vswitchctl_host_in_maintenance",
+    "gauge",
+    ("name",),
+    "The value is 1 for each host of the cluster that is in maintenance.",
+)
 STATUS_CHECKS = Family(
     "vswitchctl_status_checks_total",
     "counter",
@@ -361,7 +373,7 @@ FAULT_GAUGES = (UPLINK_LOOPS,)
 """Each of these gauges is 1 while its fault, such as a network loop, is present."""
 
 FAMILIES: tuple[Family, ...] = (
-    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, PROBLEM, STATUS_CHECKS,
+    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, PROBLEM, HOST_INFO, MAINTENANCE, STATUS_CHECKS,
     *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
     DHCP_UP, UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
     RULE_DROPS, TENANT_RX_PACKETS, TENANT_TX_PACKETS, TENANT_RX_BYTES, TENANT_TX_BYTES, TENANT_DROPS,

@@ -74,6 +74,10 @@ class HostView(View):
         ),
     )
     reachable: bool = Field(True, description="True if the host's daemon replied during this request.")
+    maintenance: bool = Field(False, description="True if the host is in maintenance.")
+    uplink_mtus: dict[str, int] = Field(
+        default_factory=dict, description="The present MTU of each NIC of the host's uplinks, in bytes."
+    )
     address: str = Field(
         "", description="The address on which the host's daemon accepts requests from other hosts."
     )

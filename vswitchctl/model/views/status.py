@@ -52,6 +52,14 @@ class PartCount(View):
     )
 
 
+class HostInMaintenance(View):
+    """A host in maintenance. Its absence is no problem, unless other hosts send traffic through it."""
+
+    name: str
+    reachable: bool
+    reason: str = Field(description="The state of the host, with the VMs and namespaces of an absent host.")
+
+
 class StatusView(View):
     """The overall status of the site, with all current problems."""
 
@@ -73,6 +81,10 @@ class StatusView(View):
     )
     audited: tuple[str, ...] = Field(
         (), description="The interfaces whose ACLs are not enforced, because they are in audit mode."
+    )
+    maintenance: tuple[HostInMaintenance, ...] = ()
+    unconfirmed: tuple[str, ...] = Field(
+        (), description="The changes that are rolled back unless you confirm them, each with its deadline."
     )
     warnings: int = Field(
         0, description="The number of warnings from `vswitchctl doctor`. Warnings do not count as problems."

@@ -189,6 +189,13 @@ class MigrationWay(RequestBody):
             "If true, start the migration without testing the ports of the destination host. Default: false."
         ),
     )
+    force: bool = Field(
+        False,
+        description=(
+            "If true, migrate even to a host that is in maintenance or cannot carry the networks of the VM. "
+            "An evacuation still prefers the other hosts. Default: false."
+        ),
+    )
 
     def new_options(self) -> list[str]:
         """Return the chosen options that a daemon before release 0.9.0 would silently ignore."""
@@ -232,7 +239,7 @@ class EvacuationRequest(MigrationWay):
         (),
         description=(
             "The hosts that the VMs and namespaces may migrate to. Default: all hosts with a bridge "
-            "that the VM or namespace can connect to."
+            "that the VM or namespace can connect to. An empty list means the same, but causes a warning."
         ),
     )
     parallel: int = Field(
@@ -260,7 +267,9 @@ class MigrationProgress(View):
     seconds: float = 0.0
     passes: int = Field(0, description="The number of passes over the VM's memory that have begun.")
     throttle_percent: int = Field(0, description="The CPU time that auto-converge takes from the VM.")
-    warning: str = Field("", description="The reason why the migration may never finish, and a remedy.")
+    warning: str = Field(
+        "", description="A risk, such as a migration that may never finish or an unchecked destination."
+    )
     error: str = Field("", description="The reason why the migration failed.")
     notes: tuple[str, ...] = Field(
         (),

@@ -65,9 +65,10 @@ function Destination({ source, isOptional }: { source: string; isOptional?: bool
       Destination host
       <select name="to" required={!isOptional} autofocus>
         <option value="">{placeholder}</option>
-        {others.map(({ name, reachable }) => (
-          <option key={name} value={name} disabled={!reachable}>
-            {name} ({reachable ? count(endpoints.get(name)?.length ?? 0, "endpoint") : "does not reply"})
+        {others.map(({ name, reachable, maintenance }) => (
+          <option key={name} value={name} disabled={!reachable || maintenance}>
+            {name} ({reachable ? count(endpoints.get(name)?.length ?? 0, "endpoint") : "does not reply"}
+            {maintenance && ", in maintenance"})
           </option>
         ))}
       </select>
@@ -167,7 +168,8 @@ export function MigrateButton({ name, host, isVm }: { name: string; host: string
 export function EvacuateButton({ host }: { host: string }) {
   function evacuate(form: FormData) {
     const params = { query: { host } };
-    const body = { to: form.getAll("to").map(String).filter(Boolean), ...readOptions(form) };
+    const to = String(form.get("to"));
+    const body = { to: to ? [to] : undefined, ...readOptions(form) };
     void startTask(`Evacuation of ${host}`, async (task) => {
       task.stop.value = { label: "Abort", request: () => api.DELETE("/evacuation", { params }) };
       if (!(await follow(task, api.POST("/evacuation", { ...STREAM, params, body })))) {

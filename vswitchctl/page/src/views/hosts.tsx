@@ -24,6 +24,7 @@ const COLUMNS: Column<Host>[] = [
   nameColumn("host"),
   stateColumn("Health", (host) => healthOfHost(host.name).state),
   syncColumn,
+  { title: "Mode", value: (host) => (host.maintenance ? "maintenance" : "in service") },
   { title: "Address", value: (host) => host.address, width: 1.6 },
   { title: "Version", value: (host) => host.version, width: 0.8 },
   {
@@ -67,6 +68,14 @@ function places(): (Partial<Host> & { name: string })[] {
   ];
 }
 
+function noticesOf({ name, maintenance, problems = [] }: Partial<Host>): string[] {
+  if (!maintenance) return problems;
+  return [
+    `This host is in maintenance until you run: vswitchctl cluster maintenance ${name} --end`,
+    ...problems,
+  ];
+}
+
 export const HostDetail = detailView(places, ({ object: host }) => (
   <Detail
     kind="host"
@@ -74,8 +83,8 @@ export const HostDetail = detailView(places, ({ object: host }) => (
     health={healthOfHost(host.name)}
     rates={ratesOf(endpointsOn(host.name))}
     actions={host.reachable && <EvacuateButton host={host.name} />}
-    notices={host.problems?.map((problem) => (
-      <Notice tone="warn">{problem}</Notice>
+    notices={noticesOf(host).map((text) => (
+      <Notice tone="warn">{text}</Notice>
     ))}
     facts={[
       ["Address", host.address],

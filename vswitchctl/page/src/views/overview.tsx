@@ -87,7 +87,9 @@ function ProblemCard({ title, items }: { title: string; items: ProblemItem[] }) 
 
 /** Return the objects that are not in sync. The objects of a host that is down are already one problem. */
 function syncItems(): ProblemItem[] {
-  const isHostDown = problems.value.some(({ kind, severity }) => kind === "host" && severity === "down");
+  const isHostDown =
+    problems.value.some(({ kind, severity }) => kind === "host" && severity === "down") ||
+    status.value?.maintenance?.some((host) => !host.reachable);
   return Object.entries(outOfSync.value).flatMap(([section, objects]) =>
     objects
       .filter((object) => !(isHostDown && object.status === "stale"))
@@ -111,6 +113,14 @@ function doctorItems(): ProblemItem[] {
       hosts: names,
     };
   });
+}
+
+function maintenanceItems(): ProblemItem[] {
+  return (status.value?.maintenance ?? []).map(({ name, reason }) => ({
+    severity: "warning",
+    reason,
+    hosts: [name],
+  }));
 }
 
 function auditItems(): ProblemItem[] {
@@ -206,6 +216,7 @@ export function Overview() {
       <Headline />
       <ProblemCard title="Problems" items={problems.value} />
       <ProblemCard title="Not in sync" items={syncItems()} />
+      <ProblemCard title="In maintenance" items={maintenanceItems()} />
       <Totals />
       {!isTenant.value && (
         <div class="card-grid">

@@ -1,0 +1,88 @@
+"""The command `cluster maintenance`, which takes a host out of service and back."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from vswitchctl.cli.common import context
+from vswitchctl.cli.common.context import JsonOption, TimeoutOption
+from vswitchctl.cli.common.output import print_json, print_lines, print_text
+from vswitchctl.runtime.time_scale import scaled
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
+    from vswitchctl.model.views.maintenance import MaintenanceView
+
+HANDOVER_TIMEOUT: Final = scaled(60.0)
+POLL_INTERVAL: Final = 0.25
+
+
+def maintenance(
+    ctx: typer.Context,
+    host: Annotated[str, typer.Argument(metavar="HOST", help="The name of the host.")],
+    end: Annotated[bool, typer.Option("--end", help="End the maintenance, even if the host is off.")] = False,
+    timeout: TimeoutOption = HANDOVER_TIMEOUT,
+    json: JsonOption = False,
+) -> None:
+    """Take a host out of service, and say whether it is safe to switch off.
+
+    Run this command on a member. The host hands over its gateways with their connections, and the leadership
+    of the database. Until you end the mode, no VM migrates to the host, and its absence fires no alert.
+
+    The exit code is 1 if something still depends on the host. The mode is set nevertheless, and you can
+    repeat the command to check again.
+    """
+    from vswitchctl.cli.common.client import quote_name
+
+    with context.client(ctx) as client:
+        client.send("DELETE" if end else "PUT", f"/hosts/{quote_name(host)}/maintenance")
+        view = None if end else _wait_for_handover(client, host, timeout)
+    if view is None:
+        if json:
+            print_json({"name": host, "maintenance": False})
+        else:
+            print_text(f"Host {host} is no longer in maintenance.")
+        return
+    if json:
+        print_json(view)
+    else:
+        _print_report(view)
+    if not (view.maintenance and view.safe):
+        raise typer.Exit(1)
+
+
+def read_report(client: Client, host: str) -> MaintenanceView:
+    from vswitchctl.cli.common.client import quote_name
+    from vswitchctl.model.views.maintenance import MaintenanceView
+
+    return client.one("GET", f"/hosts/{quote_name(host)}/maintenance", MaintenanceView)
+
+
+def _wait_for_handover(client: Client, host: str, timeout: float) -> MaintenanceView:
+    deadline = time.monotonic() + timeout
+    while True:
+        view = read_report(client, host)
+        is_settled = view.maintenance and not any(dependency.is_ending for dependency in view.dependencies)
+        if is_settled or time.monotonic() >= deadline:
+            return view
+        time.sleep(POLL_INTERVAL)
+
+
+def _print_report(view: MaintenanceView) -> None:
+    if not view.maintenance:
+        print_text(
+            f"Host {view.name} has not seen its maintenance mode, so it is not safe to switch off. Check its "
+            "connection to the database: vswitchctl cluster status"
+        )
+    elif view.safe:
+        print_text(f"Host {view.name} is in maintenance, and is safe to switch off.")
+    else:
+        print_text(f"Host {view.name} is in maintenance, but is not safe to switch off:")
+    for dependency in view.dependencies:
+        print_lines([f"- {dependency.reason}"])
+        if dependency.remedy:
+            print_lines([f"  Remedy: {dependency.remedy}"])
+    print_text(f"To end the maintenance, run: vswitchctl cluster maintenance {view.name} --end")

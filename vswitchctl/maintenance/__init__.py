@@ -1,0 +1,1 @@
+"""Take a host out of service without cutting traffic, and say what still depends on it."""

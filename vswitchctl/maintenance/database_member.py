@@ -1,0 +1,92 @@
+"""Hand over the leadership of the database, and check whether its quorum needs this host."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterator
+
+from vswitchctl.cluster.known_members import KnownMembers
+from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.own_member import REPLY_TIMEOUT
+from vswitchctl.cluster.status_text import RaftStatus
+from vswitchctl.drivers.processes.intent_server import IntentServer
+from vswitchctl.model.views.maintenance import Dependency
+from vswitchctl.pki.directory import Directory
+from vswitchctl.settings import Settings
+
+LOG = logging.getLogger(__name__)
+
+
+class DatabaseMember:
+    """This host's database server. The methods raise Unreachable and UserError if it does not reply.
+
+    Their argument `maintenance` names the hosts in maintenance, which may be switched off at any time.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._host = settings.host
+        self._server = IntentServer(settings, REPLY_TIMEOUT)
+        self._cluster = Cluster(settings, REPLY_TIMEOUT)
+        self._known = KnownMembers(Directory(settings.pki_dir).cluster)
+
+    def step_down(self, maintenance: Collection[str]) -> bool:
+        """Ask another member to become the leader. Return False if there is nothing to hand over."""
+        if not self._server.clustered:
+            return False
+        raft = self._cluster.raft_status()
+        if raft.role != "leader" or not self._keeps_quorum(raft, self._find_missing(raft, maintenance)):
+            return False
+        LOG.info("handing the leadership of the intent database to another member")
+        # Only this command makes a running server resign (FT_TRANSFER_LEADERSHIP in ovsdb/raft.c).
+        self._server.command("cluster/failure-test", "transfer-leadership")
+        return True
+
+    def dependencies(self, maintenance: Collection[str]) -> Iterator[Dependency]:
+        if not self._server.clustered:
+            return
+        raft = self._cluster.raft_status()
+        missing = self._find_missing(raft, maintenance)
+        if not self._keeps_quorum(raft, missing):
+            yield self._describe_quorum(missing)
+        elif raft.role == "leader":
+            reason = f"host {self._host} leads the database, so changes would wait for an election"
+            yield Dependency(kind="leader", reason=reason, is_ending=self._host in maintenance)
+        elif not raft.leader:
+            yield Dependency(kind="leader", reason="the database is electing a leader", is_ending=True)
+
+    @staticmethod
+    def _keeps_quorum(raft: RaftStatus, missing: Collection[str]) -> bool:
+        remaining = len(raft.members) - len(missing) - 1
+        return 2 * remaining > len(raft.members)
+
+    def _find_missing(self, raft: RaftStatus, maintenance: Collection[str]) -> list[str]:
+        """Describe each other member on which the quorum cannot rely."""
+        record = self._known.record()
+        members = record.members if record else {}
+        names = {contact.location.raft: name for name, contact in members.items()}
+        missing = []
+        for member in raft.members:
+            if member.here:
+                continue
+            name = names.get(member.address, member.address)
+            if not member.reachable:
+                missing.append(f"member {name} is unreachable")
+            elif name in maintenance:
+                missing.append(f"member {name} is in maintenance")
+            elif member.address not in names and set(maintenance).difference(members, [self._host]):
+                missing.append(f"member {name} may be a host in maintenance")
+        return missing
+
+    def _describe_quorum(self, missing: Collection[str]) -> Dependency:
+        cause = " and ".join(missing) or "it has fewer than three members"
+        remedy = "Bring the other members back into service first."
+        if not missing:
+            remedy = "Add members with 'vswitchctl cluster invite NAME --eligible', or accept the pause."
+        return Dependency(
+            kind="quorum",
+            reason=(
+                f"the database has no majority without host {self._host}, because {cause}. The networks "
+                "would keep forwarding, but you could not change them, and could not migrate or add VMs"
+            ),
+            remedy=remedy,
+        )

@@ -1,0 +1,55 @@
+"""Derive from a host's health which networks its VMs cannot use beyond that host."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from vswitchctl.diagnostics.health.underlay_layout import layout_of
+from vswitchctl.features.lan.health_vlans import select_paths
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.topology.queries.infrastructure import infrastructure
+
+
+def find_lost_networks(stored: Stored, host: str, health: Iterable[HealthView]) -> dict[str, HealthView]:
+    """Map each network in which `host` reaches no other host to the fault that cuts it off."""
+    views = [view for view in health if (view.host, view.topology) == (host, stored.topology.name)]
+    uplinks = [view for view in views if view.kind in ("uplink", "bond")]
+    tunnels = [view for view in views if view.kind == "tunnel"]
+    has_tunnel = not all(map(_carries_nothing, tunnels))
+    lost = dict(_find_missing_vlans(stored, host, views))
+    for network in stored.topology.networks:
+        ways = [view for view in uplinks if network in view.networks]
+        if has_tunnel or not all(map(_carries_nothing, ways)):
+            continue
+        faults = ways or tunnels
+        if faults:
+            lost[network] = faults[0]
+    return lost
+
+
+def limits_packet_size(view: HealthView) -> bool:
+    return any(blockage.larger_than for blockage in view.blocks)
+
+
+def _carries_nothing(view: HealthView) -> bool:
+    return view.health is Health.DOWN and not limits_packet_size(view)
+
+
+def _find_missing_vlans(
+    stored: Stored, host: str, views: Sequence[HealthView]
+) -> Iterator[tuple[str, HealthView]]:
+    """Yield the networks in which none of the probed hosts replies. Tunnels do not replace such a VLAN."""
+    faults = [view for view in views if view.kind == "vlan" and view.health is Health.DOWN]
+    if not faults:
+        return
+    unheard = defaultdict[str, set[str]](set)
+    for path in select_paths(stored, layout_of(infrastructure(stored.topology), stored.home or host), host):
+        unheard[path.network].add(path.peer.host)
+    for view in faults:
+        for blockage in view.blocks:
+            remaining = unheard[blockage.network]
+            remaining.discard(blockage.peer)
+            if not (blockage.peer and remaining):
+                yield blockage.network, view
