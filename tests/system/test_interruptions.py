@@ -108,7 +108,7 @@ CASES = {
     "renamed group": Case("clients", "callers"),
     "renamed namespace": Case("web1", "web9", "routed nat", "untracked", "recreated"),
     "renamed bridge": Case("br-two", "br-new", kinds="recreated"),
-    "renamed network": Case("back", "rear", unknown="nat floating forward", kinds="recreated"),
+    "renamed network": Case("back", "rear", unknown="forward", kinds="recreated"),
     "renamed tenant": Case("red", "green", unknown="nat floating forward", kinds="recreated"),
     "renamed router": Case("edge", "border", unknown="nat floating forward"),
 }
@@ -136,11 +136,14 @@ def hold(cleanup: ExitStack, path: str) -> Held:
 
 
 def survivors(held: dict[str, Held], expected: set[str]) -> set[str]:
-    """Return the connections that carry a byte in both directions. Wait longer for the expected ones."""
+    """Return the connections that carry a byte in both directions. Wait longer for the expected ones.
+
+    The server sends first, because a packet of the client could restore a lost conntrack entry.
+    """
     for connection in held.values():
         with suppress(OSError):
-            connection.client.send(b"!")
-    waiting = {connection.server: name for name, connection in held.items()}
+            connection.server.send(b"!")
+    waiting = {connection.client: name for name, connection in held.items()}
     alive = set[str]()
     started = time.monotonic()
     while waiting and time.monotonic() - started < scaled(1.5 if expected <= alive else 15):
@@ -149,11 +152,11 @@ def survivors(held: dict[str, Held], expected: set[str]) -> set[str]:
             with suppress(OSError):
                 if ready.recv(1) != b"!":
                     continue
-                if ready is held[name].client:
+                if ready is held[name].server:
                     alive.add(name)
                 else:
                     ready.send(b"!")
-                    waiting[held[name].client] = name
+                    waiting[held[name].server] = name
     return alive
 
 

@@ -112,6 +112,7 @@ def create_loop(
         leftovers=KnownSwitches(settings.state_dir / "switches.json"),
     )
     stack.callback(remote.close)
+    appctl = Unixctl(switch.place.rundir)
     state = HostState(
         netlink=netlink,
         ovs=switch.ovs,
@@ -119,7 +120,7 @@ def create_loop(
         system_datapath=system_datapath,
         domains=domains,
         host=settings.host,
-        tunnel_routes=TunnelRoutes(Unixctl(switch.place.rundir)),
+        tunnel_routes=TunnelRoutes(appctl),
         services=ServiceDriver(keeper_ended=notifier.notify, switch_sockets=switch.place.rundir),
         uplink_devices=UplinkDevices(settings.run_dir / "uplink-devices.json"),
         missing_modules=missing_helper_modules(),
@@ -127,7 +128,9 @@ def create_loop(
     )
     boot_guard = BootGuard(BootRecords(settings.state_dir, settings.run_dir), netlink.uses)
     state.uses = HostUses(boot_guard.uses)
-    loop = Loop(store, state, switch.openflow, remote, replica=switch.replica, holders_dir=holders_dir)
+    loop = Loop(
+        store, state, switch.openflow, remote, replica=switch.replica, holders_dir=holders_dir, appctl=appctl
+    )
     notifier.loop = loop
     switch.hand_over(notifier.notify)
     remote.on_change = loop.mark

@@ -398,7 +398,14 @@ class FlowPass:
                 "but no bridge on the zone's datapath replies"
             )
         for bridge in pick_bridge_per_datapath(datapaths):
-            self._openflow.flush_zones(bridge, sorted(zone for zone, _ in uses))
+            whole_zones = []
+            for zone, user in sorted(uses):
+                outdated = self._zones.outdated_connections((zone, user), datapaths[bridge])
+                if outdated is None:
+                    whole_zones.append(zone)
+                else:
+                    self._openflow.flush_connections(bridge, outdated)
+            self._openflow.flush_zones(bridge, whole_zones)
         self._zones.flushed(uses)
 
     def updated_bridges(self) -> set[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import inf
@@ -144,6 +144,7 @@ class Loop:
         query_timeout: float = -1,
         replica: FlowReplica | None = None,
         holders_dir: Path | None = None,
+        appctl: Callable[..., str] | None = None,
     ) -> None:
         """Create the reconcile loop of a host or a remote switch.
 
@@ -151,6 +152,7 @@ class Loop:
         - `query_timeout` is how many seconds a query waits for a running pass, or -1 for no limit.
         - `replica` is an existing flow cache to reuse, which may already be loading flows.
         - `holders_dir` is the directory that keeps the holders of numbers across restarts.
+        - `appctl` lists connections, so that a router's zone can be flushed in part.
         """
         self.store = store
         self.state = state
@@ -160,7 +162,7 @@ class Loop:
         self.domains = state.domains
         self.openflow = openflow
         self.remote = remote
-        self.zones = Zones(HolderFile(holders_dir, "zones"))
+        self.zones = Zones(HolderFile(holders_dir, "zones"), appctl)
         self._declared_zones = Latest(find_host_zones)
         self._numbers = BridgeNumbers(HolderFile(holders_dir, "bridges"))
         self.replica = replica or FlowReplica(openflow)

@@ -7,16 +7,21 @@ reassigned in three steps:
 2. When no bridge uses the zone for the old holder any more, the pass flushes the zone.
 3. The pass installs the flows that use the zone for the new holder.
 
+A router whose subnet passes to another network loses only the connections of that subnet in step 2.
+
 If a pass is interrupted, the new holder stays blocked, and the next pass repeats the steps.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from vswitchctl.drivers.conntrack.dump import dump_connections
+from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.flow import FlowTable
+from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.holders import NO_HOLDER, Holder
 from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.cookies import cookie
@@ -43,7 +48,9 @@ class Zones:
     unchanged, so that an upgrade from a release that kept no records ends no connections.
     """
 
-    def __init__(self, file: HolderFile | None = None) -> None:
+    def __init__(self, file: HolderFile | None = None, appctl: Callable[..., str] | None = None) -> None:
+        self._appctl = appctl
+        self._mixed: set[int] = set()
         self.holders: Mapping[int, Holder] = {}
         """The holder of each known zone. Other threads read it, so it is replaced instead of modified."""
         self.seen: set[str] = set()
@@ -75,6 +82,7 @@ class Zones:
         for zone, user in uses:
             if self._users.setdefault(zone, user) != user:
                 self._users[zone] = NO_USER  # The zone has the connections of two users.
+                self._mixed.add(zone)
                 self.to_block.update(claim.owner.topology for claim in self._claims(zone))
         if uses:
             self._review({zone for zone, _ in uses})
@@ -129,11 +137,29 @@ class Zones:
         user_by_zone = dict(waiting)
         return set(user_by_zone.items())
 
+    def outdated_connections(self, use: ZoneUse, datapath: str) -> list[Connection] | None:
+        """Return the connections that a user must not inherit, or None if the whole zone must be flushed."""
+        zone, user = use
+        former = self._records.get(zone)
+        claim = _find(self._claims(zone), user)
+        if self._appctl is None or former is None or claim is None or zone in self._mixed:
+            return None
+        subnets = claim.reassigned_subnets(former)
+        if not subnets:
+            return None
+        try:
+            entries = list(dump_connections([zone], datapath, self._appctl))
+        except VswitchctlError:
+            return None
+        outdated = [entry for entry in entries if entry.concerns(subnets)]
+        return outdated if all(entry.endable for entry in outdated) else None
+
     def flushed(self, uses: Collection[ZoneUse]) -> None:
         """Record the new user of each flushed conntrack zone, before its flows are installed."""
         for zone, user in uses:
             self._users[zone] = user
             self._records.pop(zone, None)
+            self._mixed.discard(zone)
         self._review([zone for zone, _ in uses])
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:

@@ -82,10 +82,20 @@ class Verdicts:
         if rules is None or not rules.has(connection.entry):
             return True
         successor = Section.ROUTERS.id(self._rewiring.router_after(router) or "")
-        if not self._keeps_zone(Section.ROUTERS.id(router), successor):
+        if self._forgets(Section.ROUTERS.id(router), successor, connection.entry):
             # The client's next packet may restore the same translation, unless the server sends first.
             self.doubtful[connection.sockets] = connection
         return False
+
+    def _forgets(self, router: str, successor: str, entry: Connection) -> bool:
+        """Check whether the entry is flushed from a router's zone, with the whole zone or with its subnet."""
+        if self._keeps_zone(router, successor):
+            return False
+        if self._after is None or self._before.zones.get(router) != self._after.zones.get(successor):
+            return True
+        former = holder_of(self._before.topology, zone_entity(router))
+        subnets = holder_of(self._after.topology, zone_entity(successor)).reassigned_subnets(former)
+        return subnets is None or entry.concerns(subnets)
 
     def _keeps_zone(self, user: str, successor: str) -> bool:
         if user not in self._kept:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address
+from collections.abc import Collection
+from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, Field
@@ -162,6 +163,11 @@ class Connection(NamedTuple):
             source != (reply.destination, reply.destination_port, ids[1]),
             destination != (reply.source, reply.source_port),
         ]
+
+    def concerns(self, subnets: Collection[IPv4Network | IPv6Network]) -> bool:
+        """Check whether the client or the server has its own address in one of the subnets."""
+        addresses = ip_address(self.original.source), ip_address(self.reply.source)
+        return any(address in subnet for address in addresses for subnet in subnets)
 
     @property
     def endable(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from ipaddress import ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final, Literal, NamedTuple
 
 from vswitchctl.model.entity_id import EntityId, split_entity
@@ -45,13 +45,18 @@ class Holder(NamedTuple):
             return False
         if self == former:
             return True
+        return self.reassigned_subnets(former) == []
+
+    def reassigned_subnets(self, former: Holder) -> list[IPv4Network | IPv6Network] | None:
+        """Return a router's former subnets that pass to another network, or None if all state must go."""
         if (self.owner, self.identity) != (former.owner, former.identity):
-            return False
+            return None
+        reassigned = []
         for subnet, network in set(self.subnets).difference(former.subnets):
             for former_subnet, former_network in former.subnets:
                 if network != former_network and ip_network(subnet).overlaps(ip_network(former_subnet)):
-                    return False
-        return True
+                    reassigned.append(ip_network(former_subnet))
+        return reassigned
 
 
 NO_HOLDER: Final = Holder(Owner("", EntityId("")))
