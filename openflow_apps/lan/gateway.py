@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from openflow_apps.lan.vlan_probe import FORGED
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import LanGateway, LanWatch, SwitchPort
 from vswitchctl.pipeline import fields as f
@@ -21,7 +22,6 @@ from vswitchctl.pipeline.actions import (
     VID_PRESENT,
     Action,
     clone,
-    load,
     output,
     pop_vlan,
     push_vlan,
@@ -29,7 +29,7 @@ from vswitchctl.pipeline.actions import (
     set_vlan,
 )
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.encode import Match, Template, Var
+from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, LAN_TO, OUTPUT, QOS_FROM, Table
 
@@ -37,8 +37,8 @@ CCM_DESTINATION = 0x012320000030
 """The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
 # The flow priorities in table lan_from, which receives frames from a physical LAN.
-# `HEARTBEAT` is for the CFM heartbeats that this host expects. `STRAY` is for dropping all other CFM
-# heartbeats.
+# `HEARTBEAT` is for the CFM heartbeats of an uplink that takes part in failover. `STRAY` is for dropping
+# them on all other uplinks.
 HEARTBEAT = 130
 STRAY = 120
 ARP_OR_ND = 110
@@ -110,17 +110,10 @@ _ANNOUNCED_BY_ANOTHER = Template(
     {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ND_TARGET: Var("address")},
 )
 _CCM: Match = {f.ETH_TYPE: f.ETH_TYPE_CFM, f.ETH_DST: CCM_DESTINATION}
-_RECEIVE_HEARTBEAT = Template(
-    LAN_FROM, HEARTBEAT, {**_IN, **_CCM}, [load(OUT_PORT, Var("watch"))], goto=OUTPUT
-)
+_RECEIVE_HEARTBEAT = Template(LAN_FROM, HEARTBEAT, {f.IN_PORT: Var("port"), **_CCM}, [output(Var("watch"))])
 _STRAY = Template(LAN_FROM, STRAY, {f.IN_PORT: Var("port"), **_CCM})
-_SEND_HEARTBEAT = Template(
-    LAN_FROM,
-    HEARTBEAT,
-    {f.IN_PORT: Var("port")},
-    [set_field(f.ETH_SRC, Var("mac")), load(OUT_PORT, Var("uplink"))],
-    goto=OUTPUT,
-)
+# Heartbeats count in every routed network, so no endpoint may send one to the LAN.
+_FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_CCM})
 
 
 def _output_actions(tagged: bool, /) -> list[Action]:
@@ -240,9 +233,11 @@ def lan_flows(
     next_tables = {port.ofport: _next_table(port) for port in ports}
     heartbeat_ports = {watch.ofport for watch in watches}
     for port in ports:
-        if port.ofport not in heartbeat_ports:
-            yield _FROM[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
-            yield _STRAY(cookie(port.owner), port=port.ofport)
+        if port.ofport in heartbeat_ports:
+            continue
+        yield _FROM[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
+        yield _STRAY(cookie(port.owner), port=port.ofport)
+        yield _FORGED(cookie(port.owner), port=port.ofport)
         for membership in port.memberships:
             if membership.gateway:
                 vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
@@ -252,5 +247,11 @@ def lan_flows(
         yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:
         mark = cookie(watch.owner)
-        yield _RECEIVE_HEARTBEAT(mark, port=watch.uplink, network=watch.tag, watch=watch.ofport)
-        yield _SEND_HEARTBEAT(mark, port=watch.ofport, mac=watch.mac, uplink=watch.uplink)
+        yield _RECEIVE_HEARTBEAT(mark, port=watch.uplink, watch=watch.ofport)
+        copies = [_heartbeat_copy(watch.uplink, vid, watch.mac) for vid in watch.vids]
+        yield flow(LAN_FROM, HEARTBEAT, {f.IN_PORT: watch.ofport}, copies, cookie=mark)
+
+
+def _heartbeat_copy(uplink: int, vid: int | None, mac: int) -> Action:
+    tagging = [] if vid is None else [push_vlan(), set_vlan(vid)]
+    return clone(set_field(f.ETH_SRC, mac), *tagging, output(uplink))

@@ -93,6 +93,14 @@ def _build_request(port: int, vid: int | None, station: int, peer_station: int) 
     return frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid), encoded(output(port))
 
 
+def notice(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
+    """Return a reply that no probe has asked for, which brings `token` to the daemon of another host."""
+    source = (RESPONDER | station).to_bytes(6)
+    destination = (PROBER | peer_station).to_bytes(6)
+    frame = frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid)
+    return PacketOut((frame + token).ljust(64, b"\0"), encoded(output(port)))
+
+
 def local_probe(token: bytes) -> PacketOut:
     """Return a test packet that checks whether the local switch can send packets to the daemon."""
     return PacketOut(request(0, None, 0, 0, token).data, encoded(punt(Opcode.VLAN_PROBE)))

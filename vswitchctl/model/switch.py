@@ -582,6 +582,7 @@ class LanGateway:
     - `pool` contains the NAT addresses for which the active host replies to ARP requests.
     - `own` contains the floating IPs that this host serves.
     - `others` contains the floating IPs that other hosts serve.
+    - `is_leaving` is true if this host stays active only until another host has taken over.
     """
 
     owner: Owner
@@ -596,13 +597,15 @@ class LanGateway:
     pool: tuple[int, ...] = ()
     own: tuple[int, ...] = ()
     others: tuple[int, ...] = ()
+    is_leaving: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class LanWatch:
     """A bridge port that exchanges heartbeats with the other hosts on a physical LAN.
 
-    The heartbeats have the source address `mac`, and leave through the port `uplink`.
+    The heartbeats have the source address `mac`, and leave through the port `uplink`, once in each VLAN of
+    `vids`. None stands for the untagged VLAN.
     """
 
     owner: Owner
@@ -610,6 +613,7 @@ class LanWatch:
     ofport: int
     uplink: int
     mac: int
+    vids: tuple[int | None, ...] = ()
 
 
 class ServedAddress(NamedTuple):

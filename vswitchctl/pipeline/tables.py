@@ -162,8 +162,8 @@ LAN_FROM = Table(
     7,
     "lan_from",
     matches=_ICMPV6 | {"in_port", "network", "dl_dst", "arp_op", "arp_tpa", "nd_target"},
-    sets=frozenset({"dl_src", "dl_dst", "out_port"}),
-    next=frozenset({"qos_from", "ct_from", "output"}),
+    sets=frozenset({"dl_src", "dl_dst", "output", "vlan_vid"}),
+    next=frozenset({"qos_from", "ct_from"}),
     purpose=(
         "This table handles frames that come from a physical LAN and are addressed to a virtual "
         "router. On that LAN, each host has its own gateway MAC address."

@@ -42,8 +42,8 @@ from vswitchctl.reconcile.link_speeds import LinkSpeeds
 from vswitchctl.reconcile.prepared_states import PreparedStates
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.snapshot import (
+    ELECTIONS,
     FAILED_PROBES,
-    IGNORED_HEARTBEATS,
     PREDICTED_TOPOLOGIES,
     TRANSFERRED_ZONES,
     VM_ADMISSION,
@@ -359,13 +359,10 @@ class HostState:
         return find_host_guard(intent, self.host, netlink.addressed, self._read_site_addresses)
 
     def _compiler_facts(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
-        heard = ovs.heard
-        ignored = IGNORED_HEARTBEATS.value_in(self.submitted)
-        if ignored:
-            heard = {port: marks - ignored for port, marks in heard.items()}
         return replace(
             self.facts(ovs, netlink),
-            heard=heard,
+            heard=ovs.heard,
+            elections=ELECTIONS.value_in(self.submitted),
             used=self.uses.known,
             link_speeds=self._speeds.known,
             ovs_version=self._speeds.ovs_version,

@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, TypeVar, cast
 
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.model.state.domains import VmAdmission
+from vswitchctl.model.state.gateways import Election
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.state.target_probes import ProbeKey
@@ -44,7 +45,7 @@ TRANSFERRED_ZONES: Final = Fact("conntrack zones with connections from another h
 PREDICTED_TOPOLOGIES: Final = Fact("topologies after the running migrations", SameObjects(()))
 VM_ADMISSION: Final = Fact("VMs that may also run on another host", VmAdmission())
 FAILED_PROBES: Final = Fact("health checks that the targets of port forwards fail", frozenset[ProbeKey]())
-IGNORED_HEARTBEATS: Final = Fact("heartbeats of hosts whose daemon is stopped", frozenset[int]())
+ELECTIONS: Final = Fact[Mapping[str, Election]]("the state of this host in the elections of gateways", {})
 
 
 @dataclass(frozen=True, slots=True)

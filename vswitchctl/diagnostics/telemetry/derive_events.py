@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.resources import (
-    DesiredState,
     ObservedNetlink,
     ObservedOvs,
     OvsPortSpec,
@@ -41,7 +40,6 @@ def derive_events(
         *_observed_state_events(before, after, pass_changes.found),
         *(_drift_event(EventKind.DRIFT_FOUND, item) for item in drift),
         *(_drift_event(EventKind.DRIFT_HEALED, item) for item in repaired),
-        *_gateway_events(before.desired, after.desired),
         *_topology_events(before.outcomes, after),
     )
     unrepaired = {item.owner: item for item in all_drift.values() if item not in repaired}
@@ -87,35 +85,6 @@ def _host_session_events(before: Pass, after: Pass) -> Iterator[NewEvent]:
     if before.stale and not after.stale:
         message = "the daemon can read the state of the host again"
         yield NewEvent(EventKind.SESSION_CONNECTED, message, fields={"with": "host"})
-
-
-def _active_gateways(state: DesiredState) -> set[tuple[Owner, str]]:
-    """Return the network and the bridge of each gateway for which this host replies on a physical LAN."""
-    return {
-        (entry.owner, entry.bridge) for entry in state.answered if Section.NETWORKS.has(entry.owner.entity)
-    }
-
-
-def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
-    """Yield an event if this host becomes, or stops being, the active gateway host of a network."""
-    if was.answered == now.answered:
-        return
-    old = _active_gateways(was)
-    new = _active_gateways(now)
-    for kind, gateways in ((EventKind.GATEWAY_TAKEN, new - old), (EventKind.GATEWAY_LEFT, old - new)):
-        for owner, bridge in sorted(gateways):
-            network = Section.NETWORKS.name_of(owner.entity)
-            if kind is EventKind.GATEWAY_TAKEN:
-                message = (
-                    f"this host is now the active gateway host of network '{network}', which is on the "
-                    "physical LAN"
-                )
-            else:
-                message = (
-                    f"this host is no longer the active gateway host of network '{network}', which is on "
-                    "the physical LAN"
-                )
-            yield NewEvent(kind, message, *owner, {"bridge": bridge})
 
 
 def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 
 from vswitchctl.compiler.cache import step
@@ -11,13 +11,18 @@ from vswitchctl.compiler.inputs import HEARTBEATS
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
-from vswitchctl.features.lan.compile_gateways import LanPlan, lan_plan
+from vswitchctl.features.lan.compile_gateways import LanPlan, lan_plan, own_election
+from vswitchctl.features.lan.election import Contest, rank_candidates
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.gateways import Election
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.switch import LanGateway
 
 ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
 """The senders of the heartbeats that each uplink receives, as {(bridge, port number): sender IDs}."""
+
+StandbyGateways = Mapping[str, tuple[tuple[LanGateway, Contest | None], ...]]
+"""The gateways of each bridge, with the elections in which they take part."""
 
 
 @step(host_wiring, port_numbers, HEARTBEATS, compare=True)
@@ -34,28 +39,27 @@ def received_heartbeats(
 
 
 @step(routing_plan, lan_plan, port_numbers, compare=True)
-def _standby_gateways(
-    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
-) -> dict[str, tuple[LanGateway, ...]]:
+def _standby_gateways(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers) -> StandbyGateways:
     return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
 
 
-@step(_standby_gateways, received_heartbeats)
+@step(_standby_gateways, received_heartbeats, own_election, compare=True)
 def bridge_gateways(
-    standby: Mapping[str, Sequence[LanGateway]], received: ReceivedHeartbeats
+    standby: StandbyGateways, received: ReceivedHeartbeats, election: Election
 ) -> dict[str, tuple[LanGateway, ...]]:
-    """Return the gateways of each bridge, each marked as active or standby.
+    """Return the gateways of each bridge, each marked as active or standby."""
 
-    A gateway is active if this host receives no heartbeats from any host that precedes it in the failover
-    order.
-    """
-
-    def with_role(bridge: str, gateway: LanGateway) -> LanGateway:
-        alive = received.get((bridge, gateway.ofport), frozenset())
-        is_active = gateway.before is not None and gateway.before.isdisjoint(alive)
-        return replace(gateway, answers=True) if is_active else gateway
+    def with_role(bridge: str, gateway: LanGateway, contest: Contest | None) -> LanGateway:
+        if contest is None:
+            return gateway
+        if len(contest.order) == 1:
+            return replace(gateway, answers=True)
+        state = election.of(contest.own.uplink)
+        heard = received.get((bridge, gateway.ofport), frozenset())
+        is_elected = rank_candidates(contest, state, heard)[0] == contest.own
+        answers = contest.network in election.active if state.is_pinned else is_elected
+        return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
 
     return {
-        bridge: tuple(with_role(bridge, gateway) for gateway in gateways)
-        for bridge, gateways in standby.items()
+        bridge: tuple(with_role(bridge, *entry) for entry in entries) for bridge, entries in standby.items()
     }

@@ -10,13 +10,21 @@ from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import Memberships
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_links, routing_plan
-from vswitchctl.compiler.inputs import local_layout
+from vswitchctl.compiler.inputs import ELECTIONS, local_layout
 from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring_builder import HOST_END, WiringBuilder
-from vswitchctl.features.lan.failover_order import lan_gateways, mark
-from vswitchctl.model.document.device_names import device_name
+from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id
+from vswitchctl.features.lan.failover_order import (
+    default_heartbeat_network,
+    heartbeat_devices,
+    lan_gateways,
+    mark,
+    outside_networks,
+)
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.gateways import Election, Standing
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Membership
 from vswitchctl.model.topology import Topology, Uplink
@@ -36,14 +44,13 @@ def heartbeat_end(uplink: str) -> str:
 class _GatewayLocation:
     """The bridge and uplink that connect a network's gateway to a physical LAN.
 
-    `before` holds the IDs of the uplinks with a higher failover priority. It is None if this uplink is not
-    used for failover.
+    `contest` is None if this uplink is not used for failover.
     """
 
     bridge: str
     uplink: str
     network: str
-    before: frozenset[int] | None
+    contest: Contest | None
 
 
 class LanPlan:
@@ -61,16 +68,27 @@ class LanPlan:
         self._tags = tags
         orders, watched = lan_gateways(topology, links)
         self._places: list[_GatewayLocation] = []
+        hosts = placement(topology) if orders else {}
+        outside = outside_networks(topology)
         for network, order in orders.items():
             attached = paths[network].attached
-            attached_order = [uplink for uplink in order if uplink in attached]
+            candidates = {
+                uplink: Candidate(hosts.get(uplink, ""), uplink, mark(topology.name, uplink))
+                for uplink in order
+                if uplink in attached
+            }
             for uplink in links.lans[network]:
                 bridge = attached.get(uplink, "")
-                if bridge in bridges:
-                    before = _preceding_heartbeat_ids(topology.name, uplink, attached_order)
-                    self._places.append(_GatewayLocation(bridge, uplink, network, before))
+                if bridge not in bridges:
+                    continue
+                contest = None
+                if uplink in candidates:
+                    contest = Contest(
+                        network, tuple(candidates.values()), candidates[uplink], network in outside
+                    )
+                self._places.append(_GatewayLocation(bridge, uplink, network, contest))
         self.watched: dict[str, tuple[str, str]] = {}
-        """The bridge of each local uplink that sends heartbeats, and the network that carries them."""
+        """The bridge of each local uplink that sends heartbeats, and the network of its heartbeat port."""
         for uplink, network in watched.items():
             bridge = links.attached[network][uplink]
             if bridge in bridges:
@@ -88,44 +106,59 @@ class LanPlan:
             membership = Membership(self._tags[network], None, flood=False, learn=False, gateway=True)
             memberships[bridge, heartbeat_end(uplink)].append(membership)
 
-    def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[LanGateway]:
+    def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[tuple[LanGateway, Contest | None]]:
         """Yield the gateways on a bridge's uplinks. Skip uplinks without an OpenFlow port number."""
         for place in self._places:
             ofport = ofports.get((bridge, place.uplink))
             if place.bridge == bridge and ofport is not None:
-                yield self._gateway(place, ofport)
+                yield self._gateway(place, ofport), place.contest
 
     def _gateway(self, place: _GatewayLocation, ofport: int) -> LanGateway:
         topology = self._topology
         network = place.network
-        node = self._topology.nodes[place.uplink]
         gateways = routed_subnets(topology.networks[network]).values()
         return LanGateway(
             Owner(topology.name, Section.NETWORKS.id(network)),
             self._tags[network],
             ofport,
-            node.trunk.get(network) if isinstance(node, Uplink) else None,
+            self._vid(place.uplink, network),
             mac_number(topology.gateway_mac(network)),
             mac_number(topology.lan_gateway_mac(network, place.uplink)),
             tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
-            place.before,
+            None if place.contest is None else frozenset(peer.mark for peer in place.contest.earlier),
         )
 
-    def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
-        """Yield the port numbers, VLAN tag and MAC address for the heartbeats of each uplink of a bridge."""
-        for uplink, (uplink_bridge, network) in self.watched.items():
+    def _vid(self, uplink: str, network: str) -> int | None:
+        node = self._topology.nodes[uplink]
+        return node.trunk.get(network) if isinstance(node, Uplink) else None
+
+    def watches(self, bridge: str, ofports: PortNumbers, election: Election) -> Iterator[LanWatch]:
+        """Yield the port numbers, VLANs and MAC address for the heartbeats of each uplink of a bridge."""
+        for uplink, (uplink_bridge, watched) in self.watched.items():
             heartbeat_port = ofports.get((bridge, heartbeat_end(uplink)))
             uplink_port = ofports.get((bridge, uplink))
             if uplink_bridge == bridge and heartbeat_port is not None and uplink_port is not None:
-                mac = mac_number(self._topology.lan_gateway_mac(network, uplink))
+                networks = sorted(self._heartbeat_networks(uplink, election))
+                vids = tuple(self._vid(uplink, network) for network in networks)
+                mac = mac_number(self._topology.lan_gateway_mac(watched, uplink))
                 owner = Owner(self._topology.name, Section.NODES.id(uplink))
-                yield LanWatch(owner, self._tags[network], heartbeat_port, uplink_port, mac)
+                yield LanWatch(owner, self._tags[watched], heartbeat_port, uplink_port, mac, vids)
+
+    def _heartbeat_networks(self, uplink: str, election: Election) -> set[str]:
+        contests = {place.network: place.contest for place in self._places if place.uplink == uplink}
+        _, watched = self.watched[uplink]
+        networks = contests.keys() & election.of(uplink).heartbeat_networks
+        if not networks:
+            outside = [network for network, contest in contests.items() if contest and contest.translates]
+            networks.add(default_heartbeat_network(outside, watched))
+        if election.has_older_peers:
+            networks.add(watched)
+        return networks & contests.keys()
 
 
-def _preceding_heartbeat_ids(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] | None:
-    if uplink not in order:
-        return None
-    return frozenset(mark(topology, other) for other in order[: order.index(uplink)])
+@step(routing_layout, ELECTIONS, compare=True)
+def own_election(layout: Topology, elections: Mapping[str, Election]) -> Election:
+    return elections.get(layout.name, Election())
 
 
 @step(routing_layout, routing_links)
@@ -134,18 +167,22 @@ def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str
     return [(uplink, links.attached[network][uplink]) for uplink, network in watched.items()]
 
 
-@step(_all_heartbeat_uplinks, local_layout, compare=True)
-def heartbeat_uplinks(uplinks: Sequence[tuple[str, str]], local: Topology) -> list[tuple[str, str]]:
-    """Return (uplink, bridge) for each local uplink that sends heartbeats for gateway failover."""
-    return [(uplink, bridge) for uplink, bridge in uplinks if uplink in local.nodes]
+@step(_all_heartbeat_uplinks, local_layout, own_election, compare=True)
+def heartbeat_uplinks(
+    uplinks: Sequence[tuple[str, str]], local: Topology, election: Election
+) -> list[tuple[str, str, Standing]]:
+    """Return (uplink, bridge, standing) for each local uplink that sends heartbeats for gateway failover."""
+    return [
+        (uplink, bridge, election.of(uplink).standing) for uplink, bridge in uplinks if uplink in local.nodes
+    ]
 
 
-def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> None:
-    for uplink, bridge in uplinks:
-        _add_heartbeat_ports(builder, uplink, bridge)
+def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str, Standing]]) -> None:
+    for uplink, bridge, standing in uplinks:
+        _add_heartbeat_ports(builder, uplink, bridge, standing)
 
 
-def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
+def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, standing: Standing) -> None:
     """Add the pair of patch ports that sends and receives an uplink's failover heartbeats (CFM).
 
     Flows relay the heartbeats to and from the uplink, which works even if the uplink is a bond.
@@ -153,10 +190,10 @@ def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> No
     if (bridge, uplink) not in builder.ports:
         return
     owner = Owner(builder.topology.name, Section.NODES.id(uplink))
-    first, second = (device_name(builder.topology.name, uplink, f"{bridge}::{end}") for end in "ab")
-    heartbeat_id = mark(builder.topology.name, uplink)
+    first, second = heartbeat_devices(builder.topology.name, uplink, bridge)
+    sender = heartbeat_id(mark(builder.topology.name, uplink), standing)
     builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
-    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=heartbeat_id)
+    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=sender)
 
 
 @step(routing_plan)
@@ -164,8 +201,8 @@ def lan_plan(plan: ForwardingPlan) -> LanPlan:
     return LanPlan(plan.topology, plan.links, plan.tags, plan.paths, plan.site.bridges)
 
 
-@step(routing_plan, lan_plan, port_numbers, compare=True)
+@step(routing_plan, lan_plan, port_numbers, own_election, compare=True)
 def heartbeat_watches(
-    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers, election: Election
 ) -> dict[str, tuple[LanWatch, ...]]:
-    return {bridge: tuple(lans.watches(bridge, numbers)) for bridge in plan.bridges}
+    return {bridge: tuple(lans.watches(bridge, numbers, election)) for bridge in plan.bridges}

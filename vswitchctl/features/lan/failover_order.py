@@ -1,7 +1,6 @@
-"""Choose the active host and the standby hosts of each gateway on a physical LAN.
+"""Compute the fixed failover order of each gateway on a physical LAN, and name the heartbeats of its hosts.
 
-The hosts have a fixed order, and the first host that sends heartbeats is active. No database is needed. If
-the LAN splits, each part gets an active host.
+All releases must agree on the order and on the IDs. `election.py` chooses the active host from this order.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
+from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import LinkIndex
@@ -31,7 +31,7 @@ class LanGateways(NamedTuple):
 
     - `orders` lists the uplinks that can serve each network's gateway, with the preferred uplink first. Each
       list has at most MAX_GATEWAY_HOSTS entries.
-    - `watched` maps each uplink to the network that carries its heartbeats.
+    - `watched` maps each uplink that sends heartbeats to the network that release 0.9.0 uses for them.
     """
 
     orders: Mapping[str, tuple[str, ...]]
@@ -56,6 +56,20 @@ def lan_gateways(topology: Topology, links: LinkIndex) -> LanGateways:
 def mark(topology: str, uplink: str) -> int:
     """Return the ID that identifies the heartbeats of an uplink."""
     return _stable_hash(topology, uplink) >> 2 or 1
+
+
+def heartbeat_devices(topology: str, uplink: str, bridge: str) -> tuple[str, str]:
+    """Return the names of the patch port that sends an uplink's heartbeats, and of its peer."""
+    return device_name(topology, uplink, f"{bridge}::a"), device_name(topology, uplink, f"{bridge}::b")
+
+
+def outside_networks(topology: Topology) -> set[str]:
+    return {router.outside for router in topology.routers.values() if router.outside}
+
+
+def default_heartbeat_network(outside: Collection[str], watched: str) -> str:
+    """Return the network for an uplink's heartbeats until probes have shown which networks work."""
+    return min(outside, default=watched)
 
 
 def _failover_order(

@@ -62,7 +62,7 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
         previous = self._active
-        self._active = last_pass.desired.answered
+        self._active = frozenset(gateway for gateway in last_pass.desired.answered if not gateway.is_leaving)
         for gateway in self._active - previous:
             is_wanted = partial(self._is_active, gateway)
             refresh_interval = REFRESH_INTERVAL if gateway.macs else None

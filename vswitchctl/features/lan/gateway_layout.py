@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
+from vswitchctl.features.lan.election import Candidate
 from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import daemons, is_here
@@ -15,21 +16,12 @@ from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.routing import routed_subnets
 
 
-class Candidate(NamedTuple):
-    """A host and uplink to which a gateway can fail over. `mark` is the uplink's heartbeat ID."""
-
-    host: str
-    uplink: str
-    mark: int
-
-
 class Gateway(NamedTuple):
     """A network's gateway on this host, with its failover peers.
 
     - `bridges` lists the local bridges that route the network's packets.
     - `own` describes the local uplink, or is None if this host does not take part in failover.
     - `peers` lists the other hosts and uplinks that can take over the gateway.
-    - `heartbeat_network` names the network that carries the heartbeats.
     """
 
     network: str
@@ -37,7 +29,6 @@ class Gateway(NamedTuple):
     bridges: tuple[str, ...]
     own: Candidate | None = None
     peers: tuple[Candidate, ...] = ()
-    heartbeat_network: str = ""
 
 
 def gateways_of(topology: Topology, host: str, home: str) -> tuple[Gateway, ...]:
@@ -83,11 +74,11 @@ def _find_gateways(
         candidates = []
         if any(map(is_local, order)):
             for uplink in order:
-                if uplink in watched and uplink in used_uplinks(network) & used_uplinks(watched[uplink]):
+                if uplink in watched and uplink in used_uplinks(network):
                     candidates.append(Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink)))
         own = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
         if own is not None:
             lans = links.lans[network]
             peers = (peer for peer in candidates if peer != own and lans[peer.uplink] == lans[own.uplink])
-            gateway = gateway._replace(own=own, peers=tuple(peers), heartbeat_network=watched[own.uplink])
+            gateway = gateway._replace(own=own, peers=tuple(peers))
         yield gateway

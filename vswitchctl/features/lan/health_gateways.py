@@ -9,14 +9,16 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.causes import uplink_causes
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
-from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
+from vswitchctl.features.lan.election import Candidate, heard_standing
+from vswitchctl.features.lan.gateway_layout import Gateway, gateways_of
+from vswitchctl.features.lan.peer_reach import REACH, Reach
+from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass
-from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
@@ -25,8 +27,9 @@ HEARTBEAT_TIMEOUT: Final = scaled(2.0)
 Open vSwitch needs up to 700 ms to report the first heartbeats after a topology is applied.
 """
 
-ReceivedHeartbeats = Mapping[int, Collection[int]]
-"""The heartbeats that this host receives, as {ID of the local uplink: IDs of the sending uplinks}."""
+_FORWARD_HEARTBEATS: Final = (
+    "Check that the physical switches forward the heartbeats to the multicast address 01:23:20:00:00:30."
+)
 
 
 class GatewayObserver:
@@ -47,17 +50,17 @@ class GatewayObserver:
             self._generations = generations
             self._missing = frozenset()
         gateways = list(self._gateways(snapshot))
-        last_pass = self._wait_for_heartbeats([gateway for _, gateway in gateways])
-        heartbeats = _received_heartbeats(last_pass)
-        active_gateways = {gateway.owner for gateway in last_pass.desired.answered}
+        seats = seats_by_network(snapshot.intent, snapshot.host)
+        progress = self._wait_for_heartbeats(gateways, seats)
         for topology, gateway in gateways:
             disconnected = [name for name in gateway.bridges if not self._has_session(name)]
+            seat = seats.get((topology.name, gateway.network))
             if disconnected:
                 yield _disconnected_bridge_view(topology, gateway, snapshot.host, disconnected[0])
+            elif seat is None:
+                yield _view(topology, gateway)(health=Health.OK)
             else:
-                is_active = Owner(topology.name, Section.NETWORKS.id(gateway.network)) in active_gateways
-                stopped = self._loop.snapshot().fact(IGNORED_HEARTBEATS)
-                yield judge_gateway(topology, gateway, heartbeats, stopped, is_active)
+                yield _judge_seat(topology, _with_seat(gateway, seat), seat, progress)
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
@@ -70,7 +73,9 @@ class GatewayObserver:
                 if all(bridge in configured for bridge in gateway.bridges):
                     yield stored.topology, gateway
 
-    def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
+    def _wait_for_heartbeats(
+        self, gateways: Sequence[tuple[Topology, Gateway]], seats: Mapping[tuple[str, str], Seat]
+    ) -> Snapshot:
         """Wait for heartbeats from the other gateway hosts, and return the latest reconcile result.
 
         Do not wait for hosts that are already known to be unreachable.
@@ -78,24 +83,28 @@ class GatewayObserver:
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
         while True:
-            heartbeats = _received_heartbeats(progress.last_pass)
-            missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heartbeats))
+            missing = frozenset[Candidate]()
+            for topology, gateway in gateways:
+                seat = seats.get((topology.name, gateway.network))
+                if seat is not None:
+                    missing = missing.union(_silent_peers(_with_seat(gateway, seat), seat.heard(progress)))
             seconds = deadline - time.monotonic()
             if missing <= self._missing or seconds <= 0 or self._loop.stopping:
                 self._missing = missing
-                return progress.last_pass
+                return progress
             progress = self._loop.wait(progress, seconds)
 
 
-def _received_heartbeats(last_pass: Pass) -> ReceivedHeartbeats:
-    ports = last_pass.desired.ovs.ports
-    heartbeats = {} if last_pass.ovs is None else last_pass.ovs.heard
-    return {ports[key].heartbeat or 0: marks for key, marks in heartbeats.items() if key in ports}
+def _with_seat(gateway: Gateway, seat: Seat) -> Gateway:
+    """Return the gateway with the uplinks that are in use, which differ after an uplink has failed."""
+    own = seat.contests[gateway.network].own
+    if own == gateway.own:
+        return gateway
+    return gateway._replace(own=own, peers=tuple(seat.peers(gateway.network)))
 
 
-def _silent_peers(gateway: Gateway, heard: ReceivedHeartbeats) -> list[Candidate]:
-    marks = () if gateway.own is None else heard.get(gateway.own.mark, ())
-    return [peer for peer in gateway.peers if peer.mark not in marks]
+def _silent_peers(gateway: Gateway, heard: Collection[int]) -> list[Candidate]:
+    return [peer for peer in gateway.peers if heard_standing(peer.mark, heard) is None]
 
 
 def _view(topology: Topology, gateway: Gateway) -> partial[HealthView]:
@@ -114,20 +123,50 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
     )
 
 
-def judge_gateway(
-    topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
-) -> HealthView:
-    """Return the health of a gateway, which is degraded if one of its hosts is down.
+def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> HealthView:
+    """Return the health of a gateway that can fail over. Its bridges must have OpenFlow sessions."""
+    network = gateway.network
+    contest = seat.contests[network]
+    own = contest.own
+    state = seat.state(snapshot)
+    reach = snapshot.fact(REACH).get(seat.key, Reach())
+    heard = seat.heard(snapshot)
+    is_active = seat.is_active(network, snapshot)
+    view = partial(_view(topology, gateway), health=Health.DOWN)
+    lacks_vlan = network in reach.isolated and any(name == network for name, _ in reach.missing)
+    if seat.is_unplugged(snapshot) or lacks_vlan:
+        return view(
+            reason=f"host {own.host} cannot run gateway {gateway.address}, because its uplink does not reach "
+            f"network {network}",
+            remedy=f"Check the cable of host {own.host}, and the VLANs of its port on the physical switch.",
+            cause=f"heartbeats:{topology.name}",
+            explained_by=(*uplink_causes(topology, own.host, own.uplink), vlan_cause(topology.name, network)),
+        )
+    for peer in _silent_peers(gateway, heard):
+        is_alive = peer.uplink in reach.unheard and (network, peer.uplink) in reach.reached
+        if is_active and contest.translates and is_alive and peer in contest.earlier:
+            return view(
+                reason=f"hosts {peer.host} and {own.host} both perform NAT in network {network}, which "
+                f"breaks connections: host {own.host} receives no heartbeats from host {peer.host}, although "
+                "the LAN connects them",
+                remedy=_FORWARD_HEARTBEATS,
+                cause=f"heartbeats:{topology.name}",
+            )
+    return judge_gateway(topology, gateway, heard, state, is_active)
 
-    `stopped` identifies the hosts whose daemon is not running. The gateway's bridges must have OpenFlow
-    sessions.
-    """
+
+def judge_gateway(
+    topology: Topology, gateway: Gateway, heard: Collection[int], state: UplinkElection, is_active: bool
+) -> HealthView:
+    """Return the health of a gateway, which is degraded if one of its other hosts cannot run it."""
     view = _view(topology, gateway)
     own = gateway.own
     if own is None or not gateway.peers:
         return view(health=Health.OK)
     silent = _silent_peers(gateway, heard)
-    lost = silent or [peer for peer in gateway.peers if peer.mark in stopped]
+    unreached = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.unreached]
+    stopped = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.stopped]
+    lost = silent or unreached or stopped
     if not lost:
         reason = (
             f"host {own.host} is the active gateway host of network {gateway.network}"
@@ -141,10 +180,11 @@ def judge_gateway(
         sender = "its other uplink" if hosts == [own.host] else names
         role = "the active gateway host" if is_active else "a standby host"
         symptom = f"host {own.host}, {role}, receives no heartbeats from {sender}"
-        remedy = (
-            f"Check the connection to the LAN on {', '.join(sorted({own.host, *hosts}))}. Check that the "
-            "physical switches forward the heartbeats to the multicast address 01:23:20:00:00:30."
-        )
+        ends = ", ".join(sorted({own.host, *hosts}))
+        remedy = f"Check the connection to the LAN on {ends}. {_FORWARD_HEARTBEATS}"
+    elif unreached:
+        symptom = f"host {own.host} does not reach {names} in this network"
+        remedy = "Allow the network's VLAN on the physical switches."
     else:
         role = "the active gateway host" if is_active else "standby host"
         symptom = (
@@ -154,6 +194,7 @@ def judge_gateway(
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
     # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
+    networks = sorted({gateway.network, *state.heartbeat_networks})
     causes: list[str] = []
     for suspect in suspects:
         causes += uplink_causes(topology, suspect.host, suspect.uplink)
@@ -162,5 +203,5 @@ def judge_gateway(
         reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {symptom}",
         remedy=remedy,
         cause=f"heartbeats:{topology.name}",
-        explained_by=(*causes, vlan_cause(topology.name, gateway.heartbeat_network)),
+        explained_by=(*causes, *(vlan_cause(topology.name, network) for network in networks)),
     )

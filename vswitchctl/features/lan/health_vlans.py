@@ -10,7 +10,9 @@ from typing import Final
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, UplinkPlace, list_layouts
 from vswitchctl.drivers.netlink.link_state import read_link_states
+from vswitchctl.features.lan.peer_reach import SILENT_VLANS
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
+from vswitchctl.features.lan.shared_routers import find_failover_orders
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import is_switch
@@ -58,11 +60,16 @@ def _select_paths(topology: Topology, failed: FailedLinks, layout: Layout, host:
             if not links.is_down(bridge, name) and not is_switch(layout.uplinks[name].place):
                 lans[network, lan].append(layout.uplinks[name])
     count = max(1, min(MAX_PEERS, MAX_PATHS // max(1, len(lans))))
+    orders = find_failover_orders(topology)
     paths = []
     for (network, _), uplinks in lans.items():
         remote_uplinks = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
-        # Begin with the hosts whose names follow this host's name, and then wrap around.
-        peer_hosts = sorted(remote_uplinks, key=lambda name: (name < host, name))[:count]
+        # Every standby host must notice if the preferred gateway host loses the VLAN.
+        preferred = {candidate.host for candidate in orders.get(network, ())[:1]}
+        # Go on with the hosts whose names follow this host's name, and then wrap around.
+        peer_hosts = sorted(remote_uplinks, key=lambda name: (name not in preferred, name < host, name))[
+            :count
+        ]
         for own in uplinks:
             if own.place == host:
                 paths += [VlanPath(network, own, remote_uplinks[name]) for name in peer_hosts]
@@ -86,6 +93,7 @@ class VlanObserver:
         if not paths:
             return
         results = self._probe(snapshot, [path for path in paths if _has_flows(snapshot, path.uplink)])
+        self._loop.submit(SILENT_VLANS, frozenset(key for key, replied in results.items() if not replied))
         self._has_replied |= {key for key, replied in results.items() if replied}
         self._has_replied &= {path.key for path in paths}
         by_uplink = defaultdict[tuple[str, str], list[VlanPath]](list)
@@ -124,7 +132,12 @@ class VlanObserver:
         ]
         downgraded_hosts = self._readiness.find_older({path.peer.host for path in failed} - peers.keys())
         results |= {key: True for key, replied in retries.items() if replied}
-        return results | {path.key: False for path in failed if path.peer.host not in downgraded_hosts}
+        # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
+        reached_hosts = {path.peer.host for path in paths if path.key in results}
+        suspects = {path.peer.host for path in failed} - reached_hosts - peers.keys()
+        dead_hosts = {host for host, peer in self._readiness.ask(suspects).items() if not peer.parts}
+        excused = downgraded_hosts | dead_hosts
+        return results | {path.key: False for path in failed if path.peer.host not in excused}
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from vswitchctl.errors import Conflict
+from vswitchctl.features.lan.interruptions import gateway_interruptions
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
@@ -88,4 +89,8 @@ def _hosts_with_lan_and_tunnels(topology: Topology) -> frozenset[str]:
     return frozenset(affected_hosts)
 
 
-HOOKS = PlanHooks(refuse_in_cluster=refuse_hosts_without_lans, change_warnings=shared_lan_warnings)
+HOOKS = PlanHooks(
+    refuse_in_cluster=refuse_hosts_without_lans,
+    change_warnings=shared_lan_warnings,
+    interruptions=gateway_interruptions,
+)

@@ -1,4 +1,4 @@
-"""Background work on physical LANs: check the standby hosts, and announce gateways and MAC addresses."""
+"""Background work on physical LANs: elect the gateway hosts, and announce gateways and MAC addresses."""
 
 from __future__ import annotations
 
@@ -7,20 +7,22 @@ from functools import partial
 from typing import Any
 
 from vswitchctl.cluster.liveness import is_daemon_working
+from vswitchctl.features.lan.elector import Elector
 from vswitchctl.features.lan.gateway_announcements import ActiveGateways
 from vswitchctl.features.lan.mac_announcements import MovedLanEntries
+from vswitchctl.features.lan.peer_reach import PeerProber
+from vswitchctl.features.lan.role_changes import RoleChanges
+from vswitchctl.features.lan.saved_elections import restore_elections
 from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
 from vswitchctl.reconcile.announcer import AnnouncementSource
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    yield StoppedStandbys(
-        host=context.loop.host,
-        read=context.store.read,
-        loop=context.loop,
-        answers=partial(is_daemon_working, context.peers),
-    )
+    yield Elector(context)
+    yield PeerProber(context.loop)
+    yield StoppedStandbys(context.loop, partial(is_daemon_working, context.peers))
+    yield RoleChanges(context.loop, context.record_event)
 
 
 def create_announcement_sources(context: RuntimeContext) -> Iterator[AnnouncementSource[Any]]:
@@ -28,4 +30,6 @@ def create_announcement_sources(context: RuntimeContext) -> Iterator[Announcemen
     yield MovedLanEntries(context.store.read)
 
 
-HOOKS = RuntimeHooks(workers=create_workers, announcements=create_announcement_sources)
+HOOKS = RuntimeHooks(
+    workers=create_workers, announcements=create_announcement_sources, saved_facts=restore_elections
+)

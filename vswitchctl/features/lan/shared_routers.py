@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
+from vswitchctl.features.lan.election import Candidate
 from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import placement
@@ -14,18 +15,11 @@ from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards, has_endpoint_as_next_hop
 
 
-class Candidate(NamedTuple):
-    """A host that can become the active NAT gateway. `mark` is the host's ID in heartbeat frames."""
-
-    mark: int
-    host: str
-
-
 class SharedRouter(NamedTuple):
     """A NAT router that can fail over between hosts.
 
-    The first live host in `order` performs NAT. However, each floating IP is translated on the host of its
-    target endpoint.
+    The host that is elected from `order` performs NAT. However, each floating IP is translated on the host of
+    its target endpoint.
     """
 
     name: str
@@ -43,7 +37,9 @@ def find_failover_orders(topology: Topology) -> FailoverOrders:
     """Return each network's gateway hosts in failover order. VMs and namespaces do not affect the order."""
     places = placement(topology)
     return {
-        network: tuple(Candidate(mark(topology.name, uplink), places.get(uplink, "")) for uplink in uplinks)
+        network: tuple(
+            Candidate(places.get(uplink, ""), uplink, mark(topology.name, uplink)) for uplink in uplinks
+        )
         for network, uplinks in lan_gateways(topology, wires(topology)).orders.items()
     }
 
@@ -65,20 +61,3 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
         for name, network in outside.items()
         if network in orders and not has_endpoint_as_next_hop(topology, topology.routers[name])
     )
-
-
-def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """Return the host from which `host` should copy NAT connections, or '' if there is none.
-
-    The first standby host copies from the active host. During a takeover (`taken`), the new active host
-    copies from the previous active host.
-    """
-    hosts = [candidate.host for candidate in order]
-    if host not in hosts:
-        return ""
-    position = hosts.index(host)
-    if taken:
-        later_hosts = [candidate.host for candidate in order[position + 1 :] if candidate.mark in heard]
-        return later_hosts[0] if later_hosts else ""
-    earlier_hosts = [candidate.host for candidate in order[:position] if candidate.mark in heard]
-    return earlier_hosts[0] if len(earlier_hosts) == 1 else ""

@@ -93,8 +93,19 @@ def _gateway_addresses(
         macs = {hop.mac for router in routers for hop in router.hops} | {router.host for router in routers}
         addresses = *gateway.addresses, *((4, address) for address in gateway.pool)
         is_in_doubt = bool(gateway.before) and not alive
-        yield AnsweredGateway(gateway.owner, *place, addresses, alive, tuple(sorted(macs)), is_in_doubt)
+        yield AnsweredGateway(
+            gateway.owner,
+            *place,
+            addresses,
+            alive,
+            tuple(sorted(macs)),
+            is_in_doubt,
+            lan_mac=gateway.mac,
+            is_leaving=gateway.is_leaving,
+        )
     for router in routers:
         for floating in router.floating:
             if floating.address in gateway.own:
-                yield AnsweredGateway(router.owner, *place, ((4, floating.address),), frozenset())
+                yield AnsweredGateway(
+                    router.owner, *place, ((4, floating.address),), frozenset(), lan_mac=gateway.mac
+                )

@@ -1,7 +1,8 @@
 """Copy NAT connections between gateway hosts, so that the connections survive a failover.
 
-The first standby host copies the active host's conntrack entries every few seconds. When a failed host
-recovers and becomes active again, it copies the entries back.
+The first standby host copies the active host's conntrack entries every few seconds while there are any, and
+so does a host that waits to take its gateway back. After a takeover, the new active host goes on copying
+until the previous one has stopped translating.
 """
 
 from __future__ import annotations
@@ -10,8 +11,10 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack
 from typing import NamedTuple
 
+from openflow_apps.lan.vlan_probe import token_of
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.conntrack.select import (
     REFRESH_INTERVAL,
@@ -23,27 +26,33 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
-from vswitchctl.features.lan.shared_routers import (
-    SharedRouter,
-    find_source_host,
-    shared_routers,
-)
+from vswitchctl.features.lan.election import heard_standing
+from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
+from vswitchctl.features.lan.seats import Seat, seats_by_network
+from vswitchctl.features.lan.shared_routers import SharedRouter, shared_routers
+from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL, TRAFFIC_TOKEN
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.gateways import Election, Standing
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import holder_of
 
 LOG = logging.getLogger(__name__)
 
-COPY_INTERVAL = 5.0
-"""NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
+CATCH_UP_TIME = scaled(6.0)
+"""The seconds for which a new active host copies from the previous one. A handover takes less than half."""
+
+CATCH_UP_INTERVAL = scaled(0.2)
 
 TCP_REFRESH_INTERVAL = 60.0
 """The interval in seconds at which a standby NAT host refreshes its copied TCP connections.
@@ -60,6 +69,26 @@ class _Copy(NamedTuple):
     connections: tuple[Connection, ...] = ()
     refresh_at: float = 0.0
     tcp_refresh_at: float = 0.0
+    copied_at: float = 0.0
+
+
+class LocalRouter(NamedTuple):
+    """A NAT router that this host can take over, with its conntrack zone."""
+
+    holder: Holder
+    zone: int
+    router: SharedRouter
+    seat: Seat
+
+
+def list_local_routers(intent: Intent, host: str) -> Iterator[LocalRouter]:
+    seats = seats_by_network(intent, host)
+    for name, stored in intent.items():
+        for router in shared_routers(stored.topology):
+            entity = Section.ROUTERS.id(router.name)
+            seat = seats.get((name, router.network))
+            if seat is not None and entity in stored.zones:
+                yield LocalRouter(holder_of(stored.topology, entity), stored.zones[entity], router, seat)
 
 
 class NatStandby(Worker, Watcher):
@@ -73,95 +102,119 @@ class NatStandby(Worker, Watcher):
         self._appctl = appctl
         self._copies: dict[Owner, _Copy] = {}
         self._zones: dict[Owner, tuple[int, Holder]] = {}
-        self._translating: frozenset[Owner] = frozenset()
+        self._due: dict[Owner, float] = {}
+        """The time of the next copy of each router for which this host is a standby host."""
+        self._predecessors: dict[Owner, str] = {}
+        """The other host that has last translated for each router."""
+        self._catch_up_ends: dict[Owner, float] = {}
+        """The time until which this host copies for each router that it has taken over."""
         self._interruptions = deque[Owner]()
         """The networks whose gateway has stopped here, even if it is back when the worker looks."""
-        self._last_inputs: tuple[object, ...] = ()
-        self._next_copy = 0.0
-        self._has_failed_copy = False
+        self._has_notice = False
+        self._listening = ExitStack()
+
+    def start(self) -> None:
+        self._listening.enter_context(self._loop.openflow.listening(Opcode.VLAN_PROBE, self._receive))
+        super().start()
+
+    def close(self) -> None:
+        self._listening.close()
+        super().close()
+
+    def _receive(self, packet: PacketIn) -> None:
+        if token_of(packet.data) == TRAFFIC_TOKEN and self._due:
+            self._has_notice = True
+            self.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker if the configuration, the gateway role or the set of live hosts has changed."""
-        old_state = before.desired.answered, before.ovs and before.ovs.heard
-        new_state = after.desired.answered, after.ovs and after.ovs.heard
-        interrupted = _interrupted_gateways(before, after)
-        self._interruptions.extend(interrupted)
-        if after.changes or interrupted or old_state != new_state:
+        if self._zones or (after.ovs is not None and after.ovs.heard):
+            self._interruptions.extend(_interrupted_gateways(before, after))
             self.wake()
 
     def copy_if_due(self) -> float | None:
-        """Copy the NAT connections if `COPY_INTERVAL` has elapsed, or if a router or gateway has changed.
-
-        Other topology changes do not trigger copying, because copying costs one request for each router.
-        Return the seconds until the next run, or None if no run is scheduled.
-        """
-        last_pass = self._loop.snapshot().last_pass
-        heartbeats = last_pass.ovs and last_pass.ovs.heard
-        inputs = tuple(self._list_shared_routers()), last_pass.desired.answered, heartbeats
-        is_unchanged = inputs == self._last_inputs and not self._interruptions
-        remaining = self._next_copy - time.monotonic()
-        if is_unchanged and remaining > 0:
-            return remaining
-        interval = self._look()
-        self._last_inputs = inputs if interval == COPY_INTERVAL and not self._has_failed_copy else ()
-        self._next_copy = time.monotonic() + COPY_INTERVAL
-        return interval
-
-    def _look(self) -> float | None:
-        """Copy the NAT connections that this host needs. Return the seconds until the next run, or None."""
+        """Copy the NAT connections that are due. Return the seconds until the next run, or None."""
         interrupted = {self._interruptions.popleft() for _ in range(len(self._interruptions))}
-        last_pass = self._loop.snapshot().last_pass
-        heartbeats = frozenset[int]().union(*(last_pass.ovs.heard.values() if last_pass.ovs else ()))
-        settled = set[Owner]()
-        needs_retry = False
-        is_standby = False
-        self._has_failed_copy = False
-        routers = tuple(self._list_shared_routers())
-        self._forget_former_holders({holder.owner: (zone, holder) for holder, zone, _ in routers})
-        for holder, zone, router in routers:
-            owner = holder.owner
-            is_active = last_pass.desired.answers_for(owner.topology, router.network)
-            is_interrupted = Owner(owner.topology, Section.NETWORKS.id(router.network)) in interrupted
-            is_translating = owner in self._translating and not is_interrupted
-            # On a failover, keep any local copy of the connections, as a peer's copy may be older.
-            is_taking_over = is_active and not is_translating and owner not in self._copies
-            source = ""
-            if is_taking_over or not is_active:
-                source = find_source_host(router.order, self._loop.host, heartbeats, taken=is_taking_over)
-            done = not source or self._copy_router(holder, zone, router, source)
-            self._has_failed_copy |= not done
-            if is_active:
-                self._copies.pop(owner, None)
-                needs_retry |= not done
-                # A failover is complete once the NAT connections have been copied from a peer.
-                # The lowest-priority host has no peer to copy from, so its failover completes at once.
-                if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
-                    settled.add(owner)
-            is_standby |= bool(source) and not is_active
-        self._translating = frozenset(settled)
-        if needs_retry:
-            return RETRY_SECONDS
-        return COPY_INTERVAL if is_standby else None
+        has_notice = self._has_notice
+        self._has_notice = False
+        snapshot = self._loop.snapshot()
+        routers = tuple(list_local_routers(self._read(), self._loop.host))
+        self._forget_former_holders({local.holder.owner: (local.zone, local.holder) for local in routers})
+        waits = []
+        for local in routers:
+            owner = local.holder.owner
+            network = local.router.network
+            is_active = local.seat.is_active(network, snapshot)
+            if not is_active or Owner(owner.topology, Section.NETWORKS.id(network)) in interrupted:
+                self._catch_up_ends.pop(owner, None)
+            wait = (
+                self._catch_up(local, snapshot) if is_active else self._stand_by(local, snapshot, has_notice)
+            )
+            if wait is not None:
+                waits.append(wait)
+        return min(waits, default=None)
+
+    def _stand_by(self, local: LocalRouter, snapshot: Snapshot, has_notice: bool) -> float | None:
+        """Copy from the active host if this host may be the next one. Return the seconds to wait."""
+        owner = local.holder.owner
+        network = local.router.network
+        state = local.seat.state(snapshot)
+        first, *others = (candidate.host for candidate in local.seat.ranking(network, snapshot))
+        if first != self._loop.host and not (state.is_pinned and owner in self._predecessors):
+            self._predecessors[owner] = first
+        is_waiting = state.standing in (Standing.RETURNING, Standing.CUT_OFF) and self._loop.host in others
+        is_next = others[:1] == [self._loop.host] or is_waiting
+        # A copy could replace an entry that the successor has not fetched yet.
+        if not is_next or (owner.topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
+            self._due.pop(owner, None)
+            return None
+        now = time.monotonic()
+        copy = self._copies.get(owner)
+        if copy is None or copy.source != first or owner not in self._due:
+            self._due[owner] = now
+        elif has_notice:
+            self._due[owner] = min(self._due[owner], max(now, copy.copied_at + COPY_INTERVAL))
+        if now >= self._due[owner]:
+            is_done = self._copy_router(local, first, is_active=False)
+            is_notified = not snapshot.fact(ELECTIONS).get(owner.topology, Election()).has_older_peers
+            is_idle = is_done and is_notified and not self._copies[owner].connections
+            self._due[owner] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
+        return self._due[owner] - now
+
+    def _catch_up(self, local: LocalRouter, snapshot: Snapshot) -> float | None:
+        """Copy from the previous active host after a takeover. Return the seconds until the next copy."""
+        owner = local.holder.owner
+        now = time.monotonic()
+        self._due.pop(owner, None)
+        if now >= self._catch_up_ends.setdefault(owner, now + CATCH_UP_TIME):
+            self._copies.pop(owner, None)
+            self._predecessors.pop(owner, None)
+            return None
+        heard = local.seat.heard(snapshot)
+        peers = local.seat.peers(local.router.network)
+        alive = [peer.host for peer in peers if heard_standing(peer.mark, heard) is not None]
+        predecessor = self._predecessors.get(owner)
+        if predecessor in alive:
+            self._copy_router(local, predecessor, is_active=True)
+        elif predecessor is None and alive:
+            # This host has not seen another one translate, but the next in line may have done so unnoticed.
+            if not self._copy_router(local, alive[0], is_active=True):
+                self._catch_up_ends[owner] = now + CATCH_UP_TIME
+                return RETRY_SECONDS
+            self._catch_up_ends[owner] = now
+        return CATCH_UP_INTERVAL
 
     def _forget_former_holders(self, zones: dict[Owner, tuple[int, Holder]]) -> None:
         """Drop the copies of each router that has lost its zone, because a refresh would restore them."""
         for owner, (zone, former) in self._zones.items():
             new_zone, holder = zones.get(owner, (None, former))
             if new_zone != zone or not holder.continues(former):
-                self._copies.pop(owner, None)
+                for known in (self._copies, self._due, self._predecessors, self._catch_up_ends):
+                    known.pop(owner, None)
         self._zones = zones
 
-    def _list_shared_routers(self) -> Iterator[tuple[Holder, int, SharedRouter]]:
-        """Yield (holder, conntrack zone, router) for each NAT router that can fail over."""
-        for stored in self._read().values():
-            for router in shared_routers(stored.topology):
-                entity = Section.ROUTERS.id(router.name)
-                if entity in stored.zones:
-                    yield holder_of(stored.topology, entity), stored.zones[entity], router
-
-    def _copy_router(self, holder: Holder, zone: int, router: SharedRouter, source: str) -> bool:
+    def _copy_router(self, local: LocalRouter, source: str, *, is_active: bool) -> bool:
         """Copy the NAT connections of a router from the host `source`, and return True on success."""
-        owner = holder.owner
+        owner = local.holder.owner
         table = connection_table(self._loop, self._appctl)
         last_copy = self._copies.get(owner)
         if table is None:
@@ -169,7 +222,7 @@ class NatStandby(Worker, Watcher):
         if last_copy is None or last_copy.source != source:
             last_copy = _Copy(source)
         try:
-            self._copies[owner] = self._transfer(table, holder, zone, last_copy, router.floating)
+            copy = self._transfer(table, local, last_copy, is_active)
         except VswitchctlError as error:
             if last_copy.reading or owner not in self._copies:
                 LOG.warning(
@@ -180,18 +233,19 @@ class NatStandby(Worker, Watcher):
                 )
             self._copies[owner] = _Copy(source)
             return False
+        self._copies[owner] = copy._replace(copied_at=time.monotonic())
         return True
 
-    def _transfer(
-        self, table: Conntrack, holder: Holder, zone: int, known: _Copy, without: Collection[str]
-    ) -> _Copy:
+    def _transfer(self, table: Conntrack, local: LocalRouter, known: _Copy, is_active: bool) -> _Copy:
         """Copy a router's changed connections from another host into the local conntrack table.
 
-        Skip connections whose outside address is in `without`. Failures raise Unreachable, NotFound or
-        ApplyError.
+        An active host only adds connections, because its own entries are the newer ones. Failures raise
+        Unreachable, NotFound or ApplyError.
         """
-        reading, changes = request_connections(self._peers, known.source, holder, known.reading)
-        if not self._loop.snapshot().holders.has_zone(zone, holder):
+        zone = local.zone
+        without = local.router.floating
+        reading, changes = request_connections(self._peers, known.source, local.holder, known.reading)
+        if not self._loop.snapshot().holders.has_zone(zone, local.holder):
             raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
         changes = changes._replace(
             connections=tuple(
@@ -201,12 +255,12 @@ class NatStandby(Worker, Watcher):
                 connection for connection in changes.ended if outer_address(connection) not in without
             ),
         )
-        table.end(zone, changes.ended)
+        if not is_active:
+            table.end(zone, changes.ended)
         create_missing_connections(table, zone, changes.connections)
         connections = apply_change(known.connections if reading.since else (), changes)
-        return _refresh(
-            table, holder.owner, zone, known._replace(reading=reading.reading, connections=connections)
-        )
+        copy = known._replace(reading=reading.reading, connections=connections)
+        return copy if is_active else _refresh(table, local.holder.owner, zone, copy)
 
 
 def _interrupted_gateways(before: Pass, after: Pass) -> set[Owner]:

@@ -25,6 +25,8 @@ class UplinkElection:
     - `heartbeat_networks` lists the networks in which the uplink sends its heartbeats.
     - `unreached` holds a (network, uplink) pair for each live peer that does not count in that network,
       because the LAN does not carry the network between the two hosts.
+    - `stopped` holds such a pair for each standby host that cannot take over, because its daemon is stopped.
+    - `deaf` lists the uplinks of hosts with release 0.9.0 that receive no heartbeats, and so are active.
     - `is_pinned` makes the uplink keep its present roles, whatever it hears.
     - `working` lists the outside networks that have ever worked through this uplink.
     """
@@ -32,6 +34,8 @@ class UplinkElection:
     standing: Standing = Standing.READY
     heartbeat_networks: frozenset[str] = frozenset()
     unreached: frozenset[tuple[str, str]] = frozenset()
+    stopped: frozenset[tuple[str, str]] = frozenset()
+    deaf: frozenset[str] = frozenset()
     is_pinned: bool = False
     working: frozenset[str] = frozenset()
 
@@ -46,7 +50,7 @@ class Election:
 
     uplinks: Mapping[str, UplinkElection] = field(default_factory=dict)
     active: frozenset[str] = frozenset()
-    has_older_peers: bool = False
+    has_older_peers: bool = True
 
     def of(self, uplink: str) -> UplinkElection:
         """Return the state of an uplink. One that was just renamed has heard nobody yet, and is pinned."""

@@ -515,6 +515,8 @@ class AnsweredGateway(NamedTuple):
       must announce them to the physical switches. Every active host uses the same addresses.
     - `is_in_doubt` is true for a standby host that has taken over while it receives no heartbeats at all. The
       cause may be a restart of its own switch, in which case the previous host is still active.
+    - `lan_mac` replaces `mac` on the LAN, so the addresses need an announcement when it changes.
+    - `is_leaving` is true while another host takes over. This host must then announce nothing.
     """
 
     owner: Owner
@@ -526,6 +528,8 @@ class AnsweredGateway(NamedTuple):
     heard: frozenset[int]
     macs: tuple[int, ...] = ()
     is_in_doubt: bool = False
+    lan_mac: int = 0
+    is_leaving: bool = False
 
 
 @dataclass(frozen=True, slots=True)

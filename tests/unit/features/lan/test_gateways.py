@@ -14,14 +14,13 @@ from tests.support.simulation.compiled import allocated
 from tests.support.simulation.flow_tables import Frame
 from tests.support.simulation.physical_switch import SiteFabric
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
-from vswitchctl.diagnostics.telemetry.derive_events import derive_events
+from vswitchctl.features.lan.election import Candidate, Contest
 from vswitchctl.features.lan.failover_order import MAX_GATEWAY_HOSTS, lan_gateways, mark
 from vswitchctl.features.lan.stopped_standbys import find_stopped_standbys
+from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.events import EventKind
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load
 from vswitchctl.topology.validate import validate
@@ -80,15 +79,21 @@ def test_a_standby_without_a_daemon_is_passed_over() -> None:
     """The next one in line takes over. The first of an order goes on answering without its daemon."""
     topology = site(4, **{f"u{number}": {"web": 101} for number in range(1, 5)})
     (order,) = lan_gateways(topology, wires(topology)).orders.values()
-    _, second, third, _ = (f"h{uplink[1:]}" for uplink in order)
-    marks = [mark(topology.name, uplink) for uplink in order]
-    for host, heard, answers, expected in (
-        (third, marks, False, []),
-        (third, marks[1:], False, marks[1:2]),
-        (third, marks[1:], True, []),
-        (second, marks[1:], False, []),
+    candidates = tuple(Candidate(f"h{uplink[1:]}", uplink, mark(topology.name, uplink)) for uplink in order)
+    _, second, third, _ = candidates
+    marks = [candidate.mark for candidate in candidates]
+    for own, heard, answers, active, expected in (
+        (third, marks, False, None, []),
+        (third, marks[1:], False, None, [second]),
+        (third, marks[1:], False, second, []),
+        (third, marks[1:], True, None, []),
+        (second, marks[1:], False, None, []),
     ):
-        assert list(find_stopped_standbys(topology, host, heard, lambda _, there=answers: there)) == expected
+        contest = Contest("web", candidates, own, translates=False)
+        stopped = find_stopped_standbys(
+            contest, UplinkElection(), heard, lambda _, there=answers: there, active
+        )
+        assert list(stopped) == expected
 
 
 def test_a_route_by_a_lan_of_all_hosts_is_valid() -> None:
@@ -128,14 +133,12 @@ def test_a_gateway_has_another_mac_at_each_host(network: str) -> None:
     assert len(macs | {topology.gateway_mac(network)}) == 5
 
 
-def test_a_takeover_is_an_event_at_both_hosts() -> None:
-    topology = site(2)
-    alone, beside = Pass(desired=host(topology, 1, ())), Pass(desired=host(topology, 1, (2,)))
-    left = 2 - len({gateway.tag for gateway in beside.desired.answered})
-    told = [one.kind for one in derive_events(alone, beside, PassChanges(), {})[0]]
-    assert told == [EventKind.GATEWAY_LEFT] * left
-    told = [one.kind for one in derive_events(beside, alone, PassChanges(), {})[0]]
-    assert told == [EventKind.GATEWAY_TAKEN] * left and left
+def test_endpoints_cannot_send_heartbeats_to_the_lan() -> None:
+    fabric = SiteFabric(load(ROOT / "topologies/site.yaml").require())
+    source = fabric.topology.endpoint_mac("web-1:eth0")
+    for destination, is_delivered in (("01:23:20:00:00:31", True), ("01:23:20:00:00:30", False)):
+        frame = Frame(source, destination, fields=(("eth_type", 0x8902),))
+        assert ("web-3:eth0" in fabric.send("web-1:eth0", frame)) == is_delivered
 
 
 def test_endpoints_do_not_hear_of_a_gateway_at_another_host() -> None:

@@ -1,4 +1,4 @@
-"""Which host of a physical LAN translates, and from which one the others copy connections."""
+"""Which host of a physical LAN translates."""
 
 from __future__ import annotations
 
@@ -6,13 +6,11 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from itertools import combinations
 
-import pytest
-
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.features.lan.failover_order import mark
-from vswitchctl.features.lan.shared_routers import Candidate, find_source_host, shared_routers
+from vswitchctl.features.lan.shared_routers import shared_routers
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
@@ -20,7 +18,6 @@ from vswitchctl.topology.load import load
 
 TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
 HOSTS = ("hv1", "hv2", "hv3")
-ORDER = tuple(Candidate(number, host) for number, host in enumerate(HOSTS))
 
 
 def announced(host: str, heard: tuple[str, ...]) -> set[str]:
@@ -57,17 +54,3 @@ def test_a_router_that_leaves_by_a_machine_of_the_site_is_translated_at_its_brid
     document["nodes"]["firewall"] = {**firewall, "interfaces": {"eth0": interface}}
     document["links"] = (*document["links"], {"ends": ["firewall:eth0", "br-hv3"]})
     assert shared_routers(Topology.model_validate(document)) == ()
-
-
-@pytest.mark.parametrize(
-    ("host", "heard", "taken", "source"),
-    [
-        ("hv2", {0, 2}, False, "hv1"), ("hv3", {0, 1}, False, ""), ("hv3", {0}, False, "hv1"),
-        ("hv3", {1}, False, "hv2"), ("hv1", {1, 2}, True, "hv2"), ("hv1", {2}, True, "hv3"),
-        ("hv3", set(), True, ""), ("hv9", {0, 1}, False, ""),
-    ],
-)  # fmt: skip
-def test_the_next_in_line_copies_and_so_does_one_that_is_back(
-    host: str, heard: set[int], taken: bool, source: str
-) -> None:
-    assert find_source_host(ORDER, host, heard, taken=taken) == source

@@ -8,16 +8,19 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
+from vswitchctl.features.lan.election import heartbeat_id
 from vswitchctl.features.lan.failover_order import mark
+from vswitchctl.features.lan.seats import list_seats
 from vswitchctl.features.lan.shared_routers import shared_routers
-from vswitchctl.features.nat.standby_connections import NatStandby
+from vswitchctl.features.nat.standby_connections import CATCH_UP_TIME, NatStandby
+from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.model.state.resources import Owner, PortKey
 from vswitchctl.reconcile.passes import Pass, PassChanges
-from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.topology.load import load
 
 TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
-ORDER = [one.host for one in shared_routers(TOPOLOGY)[0].order]
+FIRST, SECOND, THIRD = (one.host for one in shared_routers(TOPOLOGY)[0].order)
 
 
 class Standby:
@@ -25,106 +28,124 @@ class Standby:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, host: str) -> None:
         self.copied: list[str] = []
-        self.last = SimpleNamespace()
-        loop = SimpleNamespace(host=host, snapshot=lambda: Snapshot(self.last))
-        self.stored = allocated(TOPOLOGY)
         self.continued: list[bool] = []
-        self._standby = NatStandby(lambda: {TOPOLOGY.name: self.stored}, loop, None, None)
-        monkeypatch.setattr(self._standby, "_transfer", self._transfer)
-        monkeypatch.setattr(
-            "vswitchctl.features.nat.standby_connections.connection_table", lambda *_: "a table"
-        )
+        self.connections = ("a connection",)
+        self.standing = Standing.READY
+        self.has_older_peers = False
+        self.seconds = 0.0
+        self.stored = allocated(TOPOLOGY)
+        (self._seat,) = list_seats({TOPOLOGY.name: self.stored}, host)
+        self._last = SimpleNamespace()
+        loop = SimpleNamespace(host=host, snapshot=self._snapshot)
+        self.worker = NatStandby(lambda: {TOPOLOGY.name: self.stored}, loop, None, None)
+        module = "vswitchctl.features.nat.standby_connections"
+        monkeypatch.setattr(self.worker, "_transfer", self._transfer)
+        monkeypatch.setattr(f"{module}.connection_table", lambda *_: "a table")
+        monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: self.seconds))
 
-    def _transfer(self, table, holder, zone, known, without):
-        if holder.owner.entity == "routers/red":
+    def _snapshot(self) -> Snapshot:
+        uplinks = {self._seat.uplink.name: UplinkElection(self.standing)}
+        election = Election(uplinks, has_older_peers=self.has_older_peers)
+        return Snapshot(self._last, facts={ELECTIONS: {TOPOLOGY.name: election}})
+
+    def _transfer(self, table, local, known, is_active):
+        if local.router.name == "red":
             self.copied.append(known.source)
             self.continued.append(bool(known.reading))
-        return known._replace(reading="1")
+        return known._replace(reading="1", connections=self.connections)
 
-    def hears(self, *hosts: str, answers: bool) -> list[str]:
-        """What is copied when these hosts are there."""
-        marks = frozenset(mark(TOPOLOGY.name, f"rack-br-{host}") for host in hosts)
-        self.last.ovs = SimpleNamespace(heard={"uplink": marks})
-        self.last.desired = SimpleNamespace(answers_for=lambda *_: answers)
+    def hears(self, *hosts: str, answers: bool = False, after: float = 0.0, leaving: str = "") -> list[str]:
+        """What is copied some seconds later, when these hosts are there."""
+        marks = {mark(TOPOLOGY.name, f"rack-br-{host}") for host in hosts}
+        if leaving:
+            marks.add(heartbeat_id(mark(TOPOLOGY.name, f"rack-br-{leaving}"), Standing.MAINTENANCE))
+        self._last.ovs = SimpleNamespace(heard={self._seat.heartbeat_port: marks})
+        self._last.desired = SimpleNamespace(answers_for=lambda *_: answers)
+        self.seconds += after
         self.copied = []
-        self._standby._look()
+        self.worker.copy_if_due()
         return self.copied
 
 
 def test_only_the_interval_and_a_changed_role_cause_a_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    first, second, third = ORDER
-    clock = SimpleNamespace(seconds=0.0, monotonic=lambda: clock.seconds)
-    monkeypatch.setattr("vswitchctl.features.nat.standby_connections.time", clock)
-    standby = Standby(monkeypatch, third)
-    standby.last.desired = SimpleNamespace(answers_for=lambda *_: False, answered=frozenset())
-
-    def wake(seconds: float, active_host: str) -> tuple[float | None, list[str]]:
-        clock.seconds, standby.copied = seconds, []
-        standby.last.ovs = SimpleNamespace(heard={"uplink": {mark(TOPOLOGY.name, f"rack-br-{active_host}")}})
-        return standby._standby.copy_if_due(), standby.copied
-
-    assert wake(0, first) == (5, [first])
-    assert wake(2, first) == (3, [])
-    assert wake(5, first) == (5, [first])
-    assert wake(6, second) == (5, [second])
+    standby = Standby(monkeypatch, THIRD)
+    assert standby.hears(FIRST, SECOND) == []
+    assert standby.hears(FIRST) == [FIRST]
+    assert standby.hears(FIRST, after=2) == []
+    assert standby.hears(FIRST, after=3) == [FIRST]
+    assert standby.hears(SECOND, after=1) == [SECOND]
 
 
-def test_a_host_that_takes_over_has_its_copy_and_one_that_is_back_gets_one(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("has_older_peers", [False, True])
+def test_an_idle_host_is_asked_only_if_it_sends_no_notices(
+    monkeypatch: pytest.MonkeyPatch, has_older_peers: bool
 ) -> None:
-    first, second, third = ORDER
-    standby = Standby(monkeypatch, second)
-    assert standby.hears(first, third, answers=False) == [first]
-    assert standby.hears(third, answers=True) == [], "the third one has an old copy at most"
-    assert standby.hears(first, third, answers=False) == [first]
-    back = Standby(monkeypatch, first)
-    assert back.hears(second, third, answers=True) == [second]
-    assert back.hears(second, third, answers=True) == []
+    standby = Standby(monkeypatch, SECOND)
+    standby.connections = ()
+    standby.has_older_peers = has_older_peers
+    copies = [bool(standby.hears(FIRST, after=5)) for _ in range(10)]
+    assert sum(copies) == (10 if has_older_peers else 1)
+
+
+def test_a_host_copies_nothing_from_a_standby_host_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    standby = Standby(monkeypatch, SECOND)
+    assert standby.hears(FIRST, THIRD) == [FIRST]
+    assert standby.hears(THIRD, answers=True) == [], "the third one has an old copy at most"
+    assert standby.hears(FIRST, THIRD) == [FIRST]
+
+
+def test_a_successor_copies_until_the_handover_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    standby = Standby(monkeypatch, SECOND)
+    standby.hears(FIRST, THIRD)
+    for _ in range(3):
+        assert standby.hears(THIRD, leaving=FIRST, answers=True, after=1) == [FIRST]
+    assert standby.hears(THIRD, leaving=FIRST, answers=True, after=CATCH_UP_TIME) == []
+
+
+def test_a_host_on_probation_copies_although_it_ranks_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    back = Standby(monkeypatch, FIRST)
+    back.standing = Standing.RETURNING
+    assert back.hears(SECOND, THIRD) == [SECOND]
 
 
 def test_a_host_that_is_back_copies_once_it_hears_the_one_that_translated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    first, second, third = ORDER
-    back = Standby(monkeypatch, first)
+    back = Standby(monkeypatch, FIRST)
     assert back.hears(answers=True) == [], "heartbeats need a moment"
-    assert back.hears(second, third, answers=True) == [second]
+    assert back.hears(SECOND, THIRD, answers=True) == [SECOND]
     assert back.hears(answers=True) == []
-    assert back.hears(second, answers=True) == []
+    assert back.hears(SECOND, answers=True) == []
 
 
 @pytest.mark.parametrize("was_down", [False, True])
 def test_a_host_copies_after_an_interruption_that_ended_before_its_worker_looked(
     monkeypatch: pytest.MonkeyPatch, was_down: bool
 ) -> None:
-    first, second, third = ORDER
-    active = Standby(monkeypatch, first)
-    active.hears(second, third, answers=True)
-    uplink, network = (
-        PortKey("br", "eno1"),
-        Owner(TOPOLOGY.name, f"networks/{TOPOLOGY.routers['red'].outside}"),
-    )
+    active = Standby(monkeypatch, FIRST)
+    active.hears(SECOND, THIRD, answers=True)
+    uplink = PortKey("br", "eno1")
+    network = Owner(TOPOLOGY.name, f"networks/{TOPOLOGY.routers['red'].outside}")
     gateway = SimpleNamespace(owner=network, bridge="br", ofport=1)
 
     def state(*, answers: bool, down: bool = False) -> Pass:
         ovs = SimpleNamespace(heard={}, ofports={uplink: 1}, down={uplink: True} if down else {})
         return Pass(desired=SimpleNamespace(answered=[gateway] if answers else []), ovs=ovs)
 
-    active._standby.passed(state(answers=True), state(answers=True), PassChanges())
-    assert active.hears(second, third, answers=True) == []
-    active._standby.passed(state(answers=True, down=was_down), state(answers=was_down), PassChanges())
-    assert active.hears(second, third, answers=True) == [second]
-    assert active.hears(second, third, answers=True) == []
+    active.worker.passed(state(answers=True), state(answers=True), PassChanges())
+    assert active.hears(SECOND, THIRD, answers=True) == []
+    active.worker.passed(state(answers=True, down=was_down), state(answers=was_down), PassChanges())
+    assert active.hears(SECOND, THIRD, answers=True) == [SECOND]
+    assert active.hears(SECOND, THIRD, answers=True) == []
 
 
 def test_a_router_of_another_tenant_does_not_continue_the_former_copy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    first, second, _ = ORDER
-    standby = Standby(monkeypatch, second)
+    standby = Standby(monkeypatch, SECOND)
     for _ in range(2):
-        standby.hears(first, answers=False)
+        standby.hears(FIRST, after=5)
     routers = {**TOPOLOGY.routers, "red": TOPOLOGY.routers["red"].model_copy(update={"tenant": "green"})}
     standby.stored = allocated(TOPOLOGY.model_copy(update={"routers": routers}))
-    standby.hears(first, answers=False)
+    standby.hears(FIRST, after=5)
     assert standby.continued == [False, True, False]

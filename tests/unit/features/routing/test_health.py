@@ -18,6 +18,7 @@ from vswitchctl.features.nat.health import RETRY_INTERVAL, NatJudge, NatUsage
 from vswitchctl.features.routing.health import judge_next_hops
 from vswitchctl.features.routing.next_hop_prober import address_of
 from vswitchctl.model.document.nat import EXHAUSTED_RULE
+from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import NextHopProbe
@@ -100,9 +101,11 @@ def test_a_bridge_that_cannot_be_read_does_not_make_a_next_hop_dead():
 def gateway_views(host, *, silent=(), stopped=()):
     views = []
     for gateway in gateways_of(SITE, host, ""):
-        heard = {gateway.own.mark: {peer.mark for peer in gateway.peers if peer.host not in silent}}
-        marks = {peer.mark for peer in gateway.peers if peer.host in stopped}
-        views.append(judge_gateway(SITE, gateway, heard, marks, is_active=host == "hv1"))
+        heard = {peer.mark for peer in gateway.peers if peer.host not in silent}
+        pairs = frozenset((gateway.network, peer.uplink) for peer in gateway.peers if peer.host in stopped)
+        views.append(
+            judge_gateway(SITE, gateway, heard, UplinkElection(stopped=pairs), is_active=host == "hv1")
+        )
     return views
 
 

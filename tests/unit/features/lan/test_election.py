@@ -1,0 +1,62 @@
+"""All hosts agree on a gateway's host whatever their standings are, and a restart forgets no standing."""
+
+from __future__ import annotations
+
+import json
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id, rank_candidates
+from vswitchctl.features.lan.saved_elections import FILE_NAME, ElectionFile, restore_elections
+from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
+from vswitchctl.reconcile.snapshot import ELECTIONS
+
+ORDER = tuple(Candidate(f"hv{number}", f"up{number}", 100 * number) for number in (1, 2, 3))
+OLD = None
+"""Stands for a host with release 0.9.0, which is active unless it hears the mark of an earlier host."""
+
+
+def test_exactly_one_host_translates_with_any_mix_of_standings_and_releases() -> None:
+    for standings in product([OLD, *Standing], repeat=len(ORDER)):
+        hosts = dict(zip(ORDER, standings, strict=True))
+        heard = {heartbeat_id(host.mark, standing or Standing.READY) for host, standing in hosts.items()}
+        active = []
+        for position, (host, standing) in enumerate(hosts.items()):
+            if standing is OLD:
+                is_active = heard.isdisjoint(earlier.mark for earlier in ORDER[:position])
+            else:
+                contest = Contest("wan", ORDER, host, translates=True)
+                is_active = rank_candidates(contest, UplinkElection(standing), heard)[0] == host
+            if is_active:
+                active.append(standing)
+        assert len(active) == 1, standings
+        assert active != [Standing.MAINTENANCE] or set(standings) == {Standing.MAINTENANCE}
+
+
+def test_a_host_in_maintenance_keeps_only_what_no_other_host_can_run() -> None:
+    state = UplinkElection(Standing.MAINTENANCE, unreached=frozenset({("wan", "up2")}))
+    for network, expected in (("wan", "hv1"), ("db", "hv2")):
+        contest = Contest(network, ORDER, ORDER[0], translates=network == "wan")
+        assert rank_candidates(contest, state, {ORDER[1].mark})[0].host == expected
+
+
+def test_a_restart_keeps_the_state_and_a_boot_begins_a_probation(tmp_path: Path) -> None:
+    state = UplinkElection(Standing.CUT_OFF, frozenset({"db"}), frozenset({("wan", "up2")}))
+    elections = {"site": Election({"up1": state}, frozenset({"db"}))}
+    ElectionFile(tmp_path).save(elections)
+    assert restore_elections(tmp_path) == {ELECTIONS: elections}
+    file = tmp_path / FILE_NAME
+    file.write_text(json.dumps({**json.loads(file.read_text()), "boot": "an earlier one"}))
+    booted = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
+    assert not booted.active
+    assert booted.of("up1") == UplinkElection(Standing.RETURNING, frozenset({"db"}), is_pinned=True)
+    ElectionFile(tmp_path).save({})
+    assert not file.exists()
+
+
+@pytest.mark.parametrize("content", [b"", b"[]", b'{"boot": "', b"\xff\xfe", b'{"boot": "", "elections": 1}'])
+def test_a_damaged_file_is_ignored(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / FILE_NAME).write_bytes(content)
+    assert restore_elections(tmp_path) == {}

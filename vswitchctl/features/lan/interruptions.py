@@ -1,0 +1,102 @@
+"""Name the gateways that a change moves away from this host, and the MAC addresses that it changes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from ipaddress import IPv4Address, IPv6Address
+
+from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.features.lan.election import heard_standing, penalty
+from vswitchctl.features.lan.seats import Seat, seats_by_network
+from vswitchctl.features.lan.shared_routers import find_failover_orders
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.resources import AnsweredGateway
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.planning.feature_hooks import HostChange
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.infrastructure import infrastructure
+from vswitchctl.topology.queries.routing import routed_subnets
+from vswitchctl.topology.similar_names import list_some
+
+
+def gateway_interruptions(change: HostChange) -> Iterator[InterruptionView]:
+    before = change.before.topology
+    host = change.loop.host
+    snapshot = change.loop.snapshot()
+    networks = {tag: name for name, tag in change.before.tags.items()}
+    served = defaultdict[str, list[AnsweredGateway]](list)
+    for gateway in snapshot.last_pass.desired.answered:
+        if gateway.owner.topology == before.name and networks.get(gateway.tag) in before.networks:
+            served[networks[gateway.tag]].append(gateway)
+    if change.after is None or not served:
+        return
+    after = infrastructure(change.after.topology)
+    seats = seats_by_network({before.name: change.before}, host)
+    for network, gateways in sorted(served.items()):
+        new_name = _new_name(before, after, network)
+        if new_name is None:
+            continue
+        successor = _predict_host(after, new_name, seats.get((before.name, network)), network, snapshot)
+        entity = Section.NETWORKS.id(new_name)
+        own = [gateway for gateway in gateways if Section.NETWORKS.has(gateway.owner.entity)]
+        if own and successor not in ("", host):
+            yield InterruptionView(
+                kind=InterruptionKind.GATEWAY_MOVES,
+                entity=entity,
+                addresses=_addresses(own),
+                hosts=(host, successor),
+                message=f"moves the gateway of network {new_name} from host {host} to host {successor}",
+            )
+        macs = _local_macs(after, new_name, host)
+        addresses = _addresses([gateway for gateway in gateways if gateway.lan_mac not in macs])
+        if addresses:
+            yield InterruptionView(
+                kind=InterruptionKind.MAC_CHANGES,
+                entity=entity,
+                addresses=addresses,
+                hosts=(host,),
+                message=f"changes and announces the MAC address of {list_some(addresses)} on the LAN",
+            )
+
+
+def _new_name(before: Topology, after: Topology, network: str) -> str | None:
+    """Return the name of a network after the change. A renamed one is recognised by its gateway addresses."""
+    if network in after.networks:
+        return network
+    gateways = routed_subnets(before.networks[network])
+    added = sorted(after.networks.keys() - before.networks.keys())
+    return next((name for name in added if routed_subnets(after.networks[name]) == gateways), None)
+
+
+def _predict_host(after: Topology, new_name: str, seat: Seat | None, network: str, snapshot: Snapshot) -> str:
+    """Return the active gateway host after the change, if every host stays as fit as it is now."""
+    hosts = [candidate.host for candidate in find_failover_orders(after).get(new_name, ())]
+    if seat is None:
+        return hosts[0] if hosts else ""
+    contest = seat.contests[network]
+    ranking = seat.ranking(network, snapshot)
+    penalties = {contest.own.host: penalty(seat.state(snapshot).standing, contest.translates)}
+    for peer in seat.peers(network):
+        standing = heard_standing(peer.mark, seat.heard(snapshot))
+        if standing is not None and peer in ranking:
+            penalties[peer.host] = penalty(standing, contest.translates)
+        elif peer.host in hosts:
+            hosts.remove(peer.host)
+    return min(hosts, key=lambda host: penalties.get(host, 0), default="")
+
+
+def _local_macs(topology: Topology, network: str, host: str) -> set[int]:
+    places = placement(topology)
+    uplinks = [uplink for uplink in wires(topology).lans.get(network, {}) if places.get(uplink) in ("", host)]
+    return {mac_number(topology.lan_gateway_mac(network, uplink)) for uplink in uplinks}
+
+
+def _addresses(gateways: list[AnsweredGateway]) -> tuple[str, ...]:
+    pairs = sorted({pair for gateway in gateways for pair in gateway.addresses})
+    return tuple(
+        str(IPv4Address(number) if version == 4 else IPv6Address(number)) for version, number in pairs
+    )

@@ -1,0 +1,140 @@
+"""Find out in which networks this host reaches the other gateway hosts.
+
+Heartbeats only show that a host is alive. The probes run when something has changed, and are repeated only
+while a fault lasts.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping
+from math import inf
+from typing import Final, NamedTuple
+
+from vswitchctl.features.lan.election import heard_standing
+from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats
+from vswitchctl.features.lan.vlan_probes import (
+    MAX_PROBES_PER_ROUND,
+    MIN_ATTEMPTS,
+    ROUND_INTERVAL,
+    PathKey,
+    VlanPath,
+    probe_paths,
+)
+from vswitchctl.features.routing.next_hop_prober import address_of, probe_next_hops
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import Fact, Snapshot
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.runtime.worker import Worker
+
+PROBE_TIMEOUT: Final = scaled(0.3)
+RETRY_INTERVAL: Final = scaled(4.0)
+
+Path = tuple[str, str]
+"""A network and the uplink of a peer."""
+
+
+class Reach(NamedTuple):
+    """The results of the probes through one uplink.
+
+    - `reached` holds the paths that work.
+    - `missing` holds the paths that do not, to peers that reply in another network.
+    - `isolated` lists the outside networks in which neither a peer nor a next hop replies.
+    - `unheard` lists the peers that reply, but whose heartbeats do not arrive.
+    """
+
+    reached: frozenset[Path] = frozenset()
+    missing: frozenset[Path] = frozenset()
+    isolated: frozenset[str] = frozenset()
+    unheard: frozenset[str] = frozenset()
+
+
+REACH: Final = Fact[Mapping[SeatKey, Reach]]("networks in which the other gateway hosts reply", {})
+SILENT_VLANS: Final = Fact("VLANs that the last health check found broken", frozenset[PathKey]())
+
+
+class PeerProber(Worker, Watcher):
+    """A thread-safe worker that publishes `REACH`."""
+
+    def __init__(self, loop: LoopHandle) -> None:
+        super().__init__("probes of gateway hosts", self._probe_if_due)
+        self._loop = loop
+        self._inputs: dict[SeatKey, object] = {}
+        self._retry_at: dict[SeatKey, float] = {}
+
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        if self._inputs or (after.ovs is not None and after.ovs.heard):
+            self.wake()
+
+    def _probe_if_due(self) -> float | None:
+        snapshot = self._loop.snapshot()
+        last_pass = snapshot.last_pass
+        if last_pass.ovs is None or last_pass.stale:
+            return None
+        known = snapshot.fact(REACH)
+        results = {}
+        inputs: dict[SeatKey, object] = {}
+        for seat in list_seats(self._loop.read_intent(), self._loop.host):
+            if seat.uplink.port not in last_pass.ovs.ofports:
+                continue
+            key = seat.key
+            inputs[key] = seat, seat.heard(snapshot), seat.is_unplugged(snapshot), snapshot.fact(SILENT_VLANS)
+            if inputs[key] == self._inputs.get(key) and time.monotonic() < self._retry_at[key]:
+                results[key] = known[key]
+                continue
+            reach = Reach() if seat.is_unplugged(snapshot) else self._probe(seat, snapshot)
+            is_complete = reach.reached == _list_paths(seat).keys() and not reach.unheard
+            self._retry_at[key] = inf if is_complete else time.monotonic() + RETRY_INTERVAL
+            results[key] = reach
+        self._inputs = inputs
+        self._retry_at = {key: self._retry_at[key] for key in inputs}
+        self._loop.submit(REACH, results)
+        due = min(self._retry_at.values(), default=inf)
+        return None if due == inf else max(0.0, due - time.monotonic())
+
+    def _probe(self, seat: Seat, snapshot: Snapshot) -> Reach:
+        paths = _list_paths(seat)
+        replies = self._ask(paths, snapshot)
+        reached = {path for path, has_replied in replies.items() if has_replied}
+        # Ask everyone again, because a peer that starts or fails meanwhile would seem to lack some networks.
+        repeated = replies if len(reached) == len(paths) else self._ask(paths, snapshot)
+        alive = {peer for _, peer in reached} & {peer for (_, peer), works in repeated.items() if works}
+        reached |= {path for path, has_replied in repeated.items() if has_replied}
+        failed = (replies.keys() & repeated.keys()) - reached
+        suspects = {network for network, _ in failed} - {network for network, _ in reached}
+        isolated = self._without_next_hop(seat, suspects & seat.outside, snapshot)
+        heard = seat.heard(snapshot) | seat.heard(self._loop.snapshot())
+        peers = {peer for network in seat.contests for peer in seat.peers(network)}
+        silent = {peer.uplink for peer in peers if heard_standing(peer.mark, heard) is None}
+        missing = {(network, peer) for network, peer in failed if peer in alive}
+        return Reach(frozenset(reached), frozenset(missing), isolated, frozenset(alive & silent))
+
+    def _ask(self, paths: Mapping[Path, VlanPath], snapshot: Snapshot) -> dict[Path, bool]:
+        ovs = snapshot.last_pass.ovs
+        timeout = PROBE_TIMEOUT + MIN_ATTEMPTS * ROUND_INTERVAL * (len(paths) // MAX_PROBES_PER_ROUND)
+        replies = probe_paths(
+            self._loop.openflow, {} if ovs is None else ovs.ofports, paths.values(), timeout
+        )
+        return {name: replies[path.key] for name, path in paths.items() if path.key in replies}
+
+    def _without_next_hop(self, seat: Seat, networks: Collection[str], snapshot: Snapshot) -> frozenset[str]:
+        """Return those of the networks that have next hops behind the uplink, none of which replies."""
+        probes = [
+            probe
+            for probe in snapshot.last_pass.desired.next_hop_probes
+            if (probe.owner.topology, probe.end) == seat.key and probe.network in networks and probe.ofport
+        ]
+        replied, errors = probe_next_hops(probes, lambda _: self._loop.openflow)
+        if errors:
+            return frozenset()
+        working = {probe.network for probe in probes if address_of(probe) in replied}
+        return frozenset(probe.network for probe in probes) - working
+
+
+def _list_paths(seat: Seat) -> dict[Path, VlanPath]:
+    return {
+        (network, peer.uplink): VlanPath(network, seat.uplink, seat.places[peer.uplink])
+        for network in seat.contests
+        for peer in seat.peers(network)
+    }

@@ -1,0 +1,92 @@
+"""Log and record with its reason when this host takes or leaves a gateway on a physical LAN."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+
+from vswitchctl.errors import Unreachable
+from vswitchctl.features.lan.election import describe_handicap
+from vswitchctl.features.lan.seats import Seat, seats_by_network
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.runtime.logs import about
+
+LOG = logging.getLogger(__name__)
+
+
+class RoleChanges(Watcher):
+    """Works in the thread of the reconcile loop, so that it misses no short change."""
+
+    def __init__(self, loop: LoopHandle, record: Callable[[NewEvent], object]) -> None:
+        self._loop = loop
+        self._record = record
+        self._lock = threading.Lock()
+        self._active = set[tuple[Owner, str]]()
+
+    def start(self) -> None:
+        self._compare()
+
+    def close(self) -> None:
+        """Do nothing, because there is no thread to stop."""
+
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        self._compare()
+
+    def _compare(self) -> None:
+        with self._lock, suppress(Unreachable):
+            snapshot = self._loop.snapshot()
+            answered = snapshot.last_pass.desired.answered
+            active = {
+                (entry.owner, entry.bridge) for entry in answered if Section.NETWORKS.has(entry.owner.entity)
+            }
+            if active == self._active:
+                return
+            seats = seats_by_network(self._loop.read_intent(), self._loop.host)
+            for owner, bridge in sorted(active ^ self._active):
+                network = Section.NETWORKS.name_of(owner.entity)
+                seat = seats.get((owner.topology, network))
+                if (owner, bridge) in active:
+                    kind = EventKind.GATEWAY_TAKEN
+                    change = "now"
+                    reason = _why_taken(seat, network, snapshot)
+                else:
+                    kind = EventKind.GATEWAY_LEFT
+                    change = "no longer"
+                    reason = _why_left(seat, network, snapshot)
+                message = (
+                    f"this host is {change} the active gateway host of network '{network}', because {reason}"
+                )
+                LOG.info("%s", message, extra=about(owner))
+                self._record(NewEvent(kind, message, *owner, {"bridge": bridge, "reason": reason}))
+            self._active = active
+
+
+def _why_taken(seat: Seat | None, network: str, snapshot: Snapshot) -> str:
+    if seat is None:
+        return "no other host can run this gateway"
+    contest = seat.contests[network]
+    reasons = [
+        describe_handicap(contest, peer, seat.state(snapshot), seat.heard(snapshot))
+        for peer in contest.earlier
+    ]
+    return " and ".join(filter(None, reasons)) or "it comes first in the failover order"
+
+
+def _why_left(seat: Seat | None, network: str, snapshot: Snapshot) -> str:
+    if seat is not None and seat.is_unplugged(snapshot):
+        return f"its uplink {seat.uplink.name} has no carrier"
+    if seat is None or seat.ranking(network, snapshot)[0] == seat.contests[network].own:
+        return "the topology has changed"
+    contest = seat.contests[network]
+    successor = seat.ranking(network, snapshot)[0].host
+    handicap = describe_handicap(contest, contest.own, seat.state(snapshot), seat.heard(snapshot))
+    if handicap:
+        return f"{handicap}, and host {successor} takes over"
+    return f"host {successor} is ready and comes earlier in the failover order"

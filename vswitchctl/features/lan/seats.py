@@ -1,0 +1,120 @@
+"""List the uplinks with which this host takes part in elections of gateways, and read their state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
+from vswitchctl.features.lan.election import Candidate, Contest, rank_candidates
+from vswitchctl.features.lan.failover_order import (
+    default_heartbeat_network,
+    heartbeat_devices,
+    lan_gateways,
+    mark,
+    outside_networks,
+)
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.state.gateways import Election, UplinkElection
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.infrastructure import infrastructure
+
+SeatKey = tuple[str, str]
+"""The names of a topology and of a local uplink."""
+
+
+class Seat(NamedTuple):
+    """A local uplink that sends heartbeats.
+
+    - `contests` holds the elections in which the uplink takes part, by network.
+    - `places` holds the uplinks of all hosts by name.
+    - `watched` is the only network in which release 0.9.0 sends and receives heartbeats.
+    """
+
+    uplink: UplinkPlace
+    contests: Mapping[str, Contest]
+    places: Mapping[str, UplinkPlace]
+    watched: str
+
+    @property
+    def key(self) -> SeatKey:
+        return self.uplink.topology, self.uplink.name
+
+    @property
+    def heartbeat_port(self) -> PortKey:
+        bridge = self.uplink.port.bridge
+        return PortKey(bridge, heartbeat_devices(*self.key, bridge)[0])
+
+    @property
+    def outside(self) -> set[str]:
+        return {network for network, contest in self.contests.items() if contest.translates}
+
+    @property
+    def default_network(self) -> str:
+        return default_heartbeat_network(self.outside, self.watched)
+
+    def peers(self, network: str) -> list[Candidate]:
+        return [peer for peer in self.contests[network].order if peer.host != self.uplink.host]
+
+    def state(self, snapshot: Snapshot) -> UplinkElection:
+        return snapshot.fact(ELECTIONS).get(self.uplink.topology, Election()).of(self.uplink.name)
+
+    def heard(self, snapshot: Snapshot) -> frozenset[int]:
+        ovs = snapshot.last_pass.ovs
+        return frozenset() if ovs is None else ovs.heard.get(self.heartbeat_port, frozenset())
+
+    def is_unplugged(self, snapshot: Snapshot) -> bool:
+        """Return whether the uplink has no carrier. A new port that is still starting up does not count."""
+        ovs = snapshot.last_pass.ovs
+        port = self.uplink.device_port
+        return port in snapshot.failed_ports or (ovs is not None and ovs.down.get(port, False))
+
+    def is_active(self, network: str, snapshot: Snapshot) -> bool:
+        return snapshot.last_pass.desired.answers_for(self.uplink.topology, network)
+
+    def ranking(self, network: str, snapshot: Snapshot) -> list[Candidate]:
+        return rank_candidates(self.contests[network], self.state(snapshot), self.heard(snapshot))
+
+
+def list_seats(intent: Intent, host: str) -> Iterator[Seat]:
+    for stored in intent.values():
+        if stored.topology.routers:
+            yield from _find_seats(infrastructure(stored.topology), stored.failed, host, stored.home or host)
+
+
+def seats_by_network(intent: Intent, host: str) -> dict[tuple[str, str], Seat]:
+    """Return this host's seat in the election of each (topology, network)."""
+    return {
+        (seat.uplink.topology, network): seat
+        for seat in list_seats(intent, host)
+        for network in seat.contests
+    }
+
+
+@derived(*GRAPH)
+def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -> tuple[Seat, ...]:
+    links = wires(topology, failed)
+    orders, watched = lan_gateways(topology, links)
+    places = layout_of(topology, home).uplinks
+    outside = outside_networks(topology)
+    candidates = {name: Candidate(places[name].host, name, mark(topology.name, name)) for name in watched}
+    seats = []
+    for name, own in candidates.items():
+        if own.host != host:
+            continue
+        contests = {}
+        for network, order in orders.items():
+            lans = links.lans[network]
+            used = links.members(network).values()
+            if name in order and name in used:
+                rivals = tuple(
+                    candidates[peer] for peer in order if peer in used and lans[peer] == lans[name]
+                )
+                contests[network] = Contest(network, rivals, own, network in outside)
+        seats.append(Seat(places[name], contests, places, watched[name]))
+    return tuple(seats)

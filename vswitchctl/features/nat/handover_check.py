@@ -1,0 +1,101 @@
+"""Confirm that the successor of a host in maintenance has all NAT connections of that host."""
+
+from __future__ import annotations
+
+import logging
+import time
+from dataclasses import dataclass
+from typing import Final
+
+from vswitchctl.drivers.conntrack.select import select_transferable
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.conntrack.transfer import connection_table, request_connections
+from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
+from vswitchctl.features.nat.standby_connections import (
+    CATCH_UP_INTERVAL,
+    CATCH_UP_TIME,
+    LocalRouter,
+    list_local_routers,
+    outer_address,
+)
+from vswitchctl.model.state.gateways import Standing
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.pipeline.conntrack_text import parse_connection
+from vswitchctl.reconcile.feature_hooks import RuntimeContext
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.worker import Worker
+from vswitchctl.text.plurals import counted
+
+LOG = logging.getLogger(__name__)
+
+GIVE_UP_TIME: Final = CATCH_UP_TIME
+"""The successor copies nothing after this many seconds, so waiting longer would save no connection."""
+
+
+@dataclass
+class _Handover:
+    """The connections that the successor has not been seen to have, by protocol and original direction."""
+
+    missing: set[tuple[object, ...]]
+    deadline: float
+
+
+class HandoverCheck(Worker, Watcher):
+    """A thread-safe worker that publishes `UNCOPIED_NETWORKS`."""
+
+    def __init__(self, context: RuntimeContext) -> None:
+        super().__init__("check of handed over NAT connections", self._check)
+        self._context = context
+        self._loop = context.loop
+        self._held: dict[Owner, _Handover | None] = {}
+
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        if before.desired.answered != after.desired.answered:
+            self.wake()
+
+    def _check(self) -> float | None:
+        snapshot = self._loop.snapshot()
+        if not snapshot.last_pass.desired.answered and not self._held:
+            return None
+        held: dict[Owner, _Handover | None] = {}
+        networks = set()
+        for local in list_local_routers(self._loop.read_intent(), self._loop.host):
+            owner = local.holder.owner
+            if local.seat.is_active(local.router.network, snapshot):
+                held[owner] = None
+            elif owner in self._held and local.seat.state(snapshot).standing is Standing.MAINTENANCE:
+                handover = self._held[owner] or self._begin(local)
+                if not self._is_finished(local, handover, snapshot):
+                    held[owner] = handover
+            if owner in held:
+                networks.add((owner.topology, local.router.network))
+        self._held = held
+        self._loop.submit(UNCOPIED_NETWORKS, frozenset(networks))
+        return CATCH_UP_INTERVAL if any(held.values()) else None
+
+    def _begin(self, local: LocalRouter) -> _Handover:
+        table = connection_table(self._loop, self._context.appctl)
+        connections = select_transferable(() if table is None else table.read(local.zone)).connections
+        shared = [entry for entry in connections if outer_address(entry) not in local.router.floating]
+        return _Handover({entry[:2] for entry in shared}, time.monotonic() + GIVE_UP_TIME)
+
+    def _is_finished(self, local: LocalRouter, handover: _Handover, snapshot: Snapshot) -> bool:
+        successor = local.seat.ranking(local.router.network, snapshot)[0].host
+        if handover.missing and successor != self._loop.host:
+            try:
+                reading, _ = request_connections(self._context.peers, successor, local.holder, "")
+                # A connection that has closed since it was copied counts too.
+                handover.missing -= {parse_connection(line)[:2] for line in reading.lines}
+            except VswitchctlError as error:
+                LOG.debug("cannot read the NAT connections of host %s: %s", successor, error)
+        if handover.missing and time.monotonic() > handover.deadline:
+            LOG.warning(
+                "host %s has taken over without %s of this host",
+                successor,
+                counted(len(handover.missing), "NAT connection"),
+                extra=about(local.holder.owner),
+            )
+            return True
+        return not handover.missing
