@@ -99,8 +99,12 @@ def probe_next_hops(
         now = time.monotonic()
         if next_request <= now < began + PROBE_TIMEOUT:
             next_request = now + PROBE_INTERVAL
-            for bridge in bridges.values():
-                bridge.send()
+            for name, bridge in bridges.items():
+                try:
+                    bridge.send()
+                except Unreachable as error:
+                    errors[name] = error
+            bridges = {name: bridge for name, bridge in bridges.items() if name not in errors}
         # Poll, because Open vSwitch does not report counter changes.
         next_poll = min(now + interval, next_request if next_request > now else deadline, deadline)
         time.sleep(max(0.0, next_poll - now))
