@@ -178,7 +178,7 @@ def test_a_trace_agrees_with_the_host(stack, apply):
             for source in (["mail1"], ["red-exit", "--packet", f"ip_src={FAR4}"]):
                 code, output = trace(source[0], HOST4, "--tcp", "8080", *source[1:])
                 assert code == (0 if is_open else 2) and "web1" in output, output
-        assert "another tenant" in trace("lab1", HOST4, "--tcp", "8080")[1]
+        assert "web1:eth0: no inbound rule allows the packet" in trace("lab1", HOST4, "--tcp", "8080")[1]
         code, output = trace("mail1", "192.168.122.2")
         assert code == 2 and "does not lead to 192.168.122.2" in output, output
 

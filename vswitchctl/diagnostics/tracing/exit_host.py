@@ -8,16 +8,18 @@ floating IP or a routed subnet.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_interface
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
 from vswitchctl.drivers.forwarding.routes import find_way_out
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.trace import TraceRequest, TraceView
-from vswitchctl.topology.queries.routing import AnyAddress
+from vswitchctl.topology.queries.nat import outer_owner
+from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes, uplinks_of
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
 
 TraceInward = Callable[[str, str, str], TraceView]
@@ -48,11 +50,11 @@ def follow_through_host(
 ) -> TraceView:
     """Add what the host does with a packet that has left a router. `arrived` has its headers at each end."""
     way_out = next((found for found in find_exits(source.topology) if found.uplink in arrived), None)
-    if not view.delivered or way_out is None or way_out.uplink == source.end:
+    if not view.delivered:
         return view
-    connection = Packet(arrived[way_out.uplink]).connection
-    if connection is None:
-        return view
+    connection = Packet(arrived[way_out.uplink]).connection if way_out else None
+    if way_out is None or way_out.uplink == source.end or connection is None:
+        return _beyond_uplinks(view, arrived, source)
     number, sender, destination, _, port = connection
     address = ip_address(destination)
     protocol = PROTOCOL_NAMES.get(int(number), "")
@@ -63,9 +65,10 @@ def follow_through_host(
             is_forwarded = is_here and _forwards(found, address, protocol, int(port))
             if not is_forwarded and not any(address in prefix for prefix in found.public):
                 continue
-            if not _belongs_to(source, stored, found):
-                remark = "the host passes it to the router of another tenant, which the trace does not enter"
-                return view.model_copy(update={"sentence": f"{view.sentence}; {remark}"})
+            if stored.topology.name != source.topology.name:
+                return _undecided(
+                    view, "the host passes it to another topology, which the trace does not enter"
+                )
             transit = next(one for one in found.transits if one.subnet.version == address.version)
             if is_forwarded or not any(ip_address(sender) in prefix for prefix in way_out.public):
                 sender = str(transit.host)
@@ -73,17 +76,46 @@ def follow_through_host(
             return _joined(view, trace_inward(found.uplink, sender, destination), found.router)
     reason = _find_obstacle(address) if is_here else ""
     if reason:
-        return _dropped(view, f"the host drops the packet, because {reason}")
+        return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
+    return _beyond_uplinks(view, arrived, source)
+
+
+def _beyond_uplinks(view: TraceView, arrived: Mapping[str, dict[str, str]], source: Sender) -> TraceView:
+    """Leave a packet undecided that leaves the topology although its destination is inside."""
+    topology = source.topology
+    for end, fields in arrived.items():
+        address = fields.get("nw_dst") or fields.get("ipv6_dst")
+        is_only_exit = isinstance(topology.nodes.get(end), Uplink) and view.forth.reached == (end,)
+        if address and is_only_exit and source.is_end and _can_return(topology, address, end):
+            return _undecided(
+                view, f"it leaves through {end}, and only an outside system can send it back in"
+            )
     return view
+
+
+def _can_return(topology: Topology, address: str, uplink: str) -> bool:
+    """Check whether a router or an endpoint would accept a packet that has left through an uplink."""
+    parsed = ip_address(address)
+    networks = []
+    for name, router in topology.routers.items():
+        if router.outside and any(parsed in prefix for prefix in routed_ipv6_prefixes(topology, router)):
+            return all(uplink not in uplinks_of(topology, inside) for inside in router.networks)
+        if router.outside and outer_owner(topology, address) == name:
+            networks.append(router.outside)
+    for interface in topology.endpoints().values():
+        if any(ip_interface(text).ip == parsed for text in interface.ip):
+            networks.append(interface.network)
+    return any(uplinks_of(topology, name) and uplink not in uplinks_of(topology, name) for name in networks)
+
+
+def _undecided(view: TraceView, reason: str) -> TraceView:
+    return _stopped(
+        view, "unknown", f"the fate of the packet from {view.source} to {view.to} is undecided: {reason}"
+    )
 
 
 def _forwards(found: Exit, address: AnyAddress, protocol: str, port: int) -> bool:
     return found.forwards(protocol, port) and address in find_way_out(ip_address(INTERNET[4])).addresses
-
-
-def _belongs_to(source: Sender, stored: Stored, found: Exit) -> bool:
-    topology = stored.topology
-    return (topology.name, topology.routers[found.router].tenant) == (source.topology.name, source.tenant)
 
 
 def _find_obstacle(address: AnyAddress) -> str:
@@ -95,10 +127,10 @@ def _find_obstacle(address: AnyAddress) -> str:
     return ""
 
 
-def _dropped(view: TraceView, sentence: str) -> TraceView:
+def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:
     stages = view.forth.stages
-    last = stages[-1].model_copy(update={"text": sentence, "stops": True})
-    update = {"verdict": "dropped", "sentence": sentence, "stages": (*stages[:-1], last), "decided": None}
+    last = stages[-1].model_copy(update={"text": sentence, "stops": verdict == "dropped"})
+    update = {"verdict": verdict, "sentence": sentence, "stages": (*stages[:-1], last), "decided": None}
     forth = view.forth.model_copy(update=update)
     return view.model_copy(update={"sentence": sentence, "delivered": False, "forth": forth})
 

@@ -13,7 +13,8 @@ from vswitchctl.diagnostics.tracing.packet import first_packet, protocol_and_por
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.model.views.trace import TraceRequest
-from vswitchctl.topology.queries.nat import Target, find_nat_target
+from vswitchctl.topology.queries.nat import Target, find_nat_target, outer_owner
+from vswitchctl.topology.queries.routing import router_of
 
 
 def find_traced_target(
@@ -41,6 +42,11 @@ def find_traced_target(
                 return target
         return targets[0]
 
+    topology = source.topology
+    own = topology.routers.get(router_of(topology).get(source.network, ""))
+    owner = topology.routers.get(outer_owner(topology, address) or "")
+    if own and owner and own.outside not in (None, owner.outside):
+        return None  # The packet first leaves the topology through the uplink of its own router.
     protocol, port = protocol_and_port(request, headers)
     nat_target = find_nat_target(source.topology, address, protocol, port, ask_switch)
     return None if nat_target is None else f"{source.topology.name}/{nat_target.end}"

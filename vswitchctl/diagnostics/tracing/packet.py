@@ -79,7 +79,8 @@ class Packet:
         """Build the reply to this packet, with sender `source` and destination MAC address `to_mac`."""
         fields = {_opposite_field(name): value for name, value in self.fields.items()}
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
-        fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
+        is_uplink = isinstance(source.topology.nodes.get(source.end), Uplink)
+        fields |= {"dl_src": OUTSIDE_MAC if is_uplink else source.mac_of(address), "dl_dst": to_mac}
         # Remove the VLAN tag from the reply, because the replying endpoint may use a different VLAN.
         fields.pop("dl_vlan", None)
         for name, reply_type in (("icmp_type", "0"), ("icmpv6_type", "129")):

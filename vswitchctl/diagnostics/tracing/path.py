@@ -94,7 +94,7 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
 
     The result has the reply's ct_state and ct_mark for each conntrack zone that tracks the connection.
     """
-    states = {}
+    states = dict.fromkeys(walk.commits, (REPLY, 0))
     for lookup in walk.asked:
         is_committed = lookup.zone in walk.commits
         if is_committed or lookup.state in (ESTABLISHED, REPLY):
