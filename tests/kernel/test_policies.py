@@ -11,7 +11,7 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from vswitchctl.cli.common.client import Client
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.probe_traffic import build_probe_requests, probe_traffic
 from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.model.state.resources import Facts
@@ -26,7 +26,7 @@ def test_packets_go_where_a_random_policy_says(stack: Stack, seed: int) -> None:
     """Two tenants with the same addresses, three bridges, a router; held against the plain reference."""
     topology = document(Random(seed), ("br0", "br1", "br2"))
     apply(stack, topology)
-    implied, wired = ExpectedMatrix(topology), compile_wiring(topology, Facts()).netlink
+    implied, wired = Expectations(topology), compile_wiring(topology, Facts()).netlink
     own = {end: first_addresses(interface) for end, interface in topology.endpoints().items()}
     questions = [
         (*ends, traffic)

@@ -13,8 +13,8 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.verdicts import Why
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 
@@ -25,7 +25,7 @@ FEW, MANY = (
 
 
 def differences(topology: Topology, counts: Counter[bool]) -> list[tuple[str, str, str, bool]]:
-    implied, found = ExpectedMatrix(topology), []
+    implied, found = Expectations(topology), []
     wired = compile_wiring(topology, Facts()).netlink
     for source, to in implied.pairs():
         for traffic, verdict in zip(implied.traffic, implied.verdicts(source, to), strict=True):
@@ -59,16 +59,16 @@ def test_both_verdicts_are_common() -> None:
 @given(topologies(acls=True, routers=True))
 def test_endpoints_of_one_class_have_the_verdicts_of_any_of_them(topology: Topology) -> None:
     """What is worked out once for a class is what each of its members would have by itself."""
-    implied = ExpectedMatrix(topology)
+    implied = Expectations(topology)
     for source, to in implied.pairs():
-        alone = implied._pair(implied.endpoints[source], implied.endpoints[to])
+        alone = tuple(implied.pair(source, to).predict(kind).verdict for kind in implied.traffic)
         assert implied.verdicts(source, to) == alone
 
 
 @MANY
 @given(topologies(acls=True, routers=True))
 def test_tenants_that_no_router_connects_reach_each_other_with_nothing(topology: Topology) -> None:
-    implied = ExpectedMatrix(topology)
+    implied = Expectations(topology)
     for source, to in implied.pairs():
         a, b = implied.endpoints[source], implied.endpoints[to]
         joined = any({a.network, b.network} <= set(router.networks) for router in topology.routers.values())
@@ -147,7 +147,7 @@ def test_hosts_and_routers_decide_in_every_way() -> None:
     """Else the test above would hold of too little."""
     met = set()
     for seed in range(60):
-        implied = ExpectedMatrix(routed_document(Random(seed)))
+        implied = Expectations(routed_document(Random(seed)))
         for pair in implied.pairs():
             networks = {implied.endpoints[end].network for end in pair}
             met.update((verdict.why, len(networks)) for verdict in implied.verdicts(*pair))

@@ -137,11 +137,11 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 
 def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
-    from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
+    from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
     from vswitchctl.topology.queries.vm_references import parse_reference
 
     topology = client.topology(view.topology).document
-    matrix = ExpectedMatrix(topology)
+    matrix = Expectations(topology)
     # Probes do not support VMs, so probe nothing if --from or --to names a VM.
     # Only the daemon can resolve a VM name such as web/vm1, so do not try to resolve it here.
     sources = [] if parse_reference(request.source or "") else select_endpoints(matrix, request.source)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.probe import observe
 from vswitchctl.diagnostics.verification.probe_traffic import (
     ProbeReplies,
@@ -13,8 +13,8 @@ from vswitchctl.diagnostics.verification.probe_traffic import (
     build_probe_requests,
     probe_traffic,
 )
+from vswitchctl.diagnostics.verification.reasons import Verdict, explain_verdict
 from vswitchctl.diagnostics.verification.sample import SampledPacket, choose_sample
-from vswitchctl.diagnostics.verification.verdicts import Verdict, explain_verdict
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.nodes import has_own_namespace
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def probe_differences(
-    matrix: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
+    matrix: Expectations, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
     """Test reachability with real packets, and return a summary and the unexpected results.
 
@@ -117,19 +117,19 @@ def _not_probed(topology: Topology, absent: Collection[str]) -> str:
     )
 
 
-def _is_allowed_ping(matrix: ExpectedMatrix, packet: SampledPacket) -> bool:
+def _is_allowed_ping(matrix: Expectations, packet: SampledPacket) -> bool:
     is_ping = matrix.traffic[packet.traffic].protocol in (ICMP, ICMPV6)
     return is_ping and matrix.verdicts(packet.source, packet.to)[packet.traffic].reaches
 
 
 def _verdict(
-    matrix: ExpectedMatrix, ask: ProbeRequest, to: str, traffic_index: Mapping[Traffic, int]
+    matrix: Expectations, ask: ProbeRequest, to: str, traffic_index: Mapping[Traffic, int]
 ) -> Verdict:
     return matrix.verdicts(ask.source, to)[traffic_index[ask.traffic]]
 
 
 def _compare_ip_probes(
-    matrix: ExpectedMatrix,
+    matrix: Expectations,
     packets: Mapping[ProbeRequest, Sequence[str]],
     heard: ProbeReplies,
     traffic_index: Mapping[Traffic, int],
@@ -156,7 +156,7 @@ def _compare_ip_probes(
 
 
 def _compare_frame_probes(
-    matrix: ExpectedMatrix, senders: Sequence[str], receivers: Sequence[str], absent: Collection[str]
+    matrix: Expectations, senders: Sequence[str], receivers: Sequence[str], absent: Collection[str]
 ) -> Iterator[DifferenceView]:
     frame = len(matrix.traffic) - 1  # The last kind of traffic is a frame that is not IP.
     pairs: dict[Pair, bool] = {}
@@ -179,7 +179,7 @@ def _compare_frame_probes(
             yield _build_difference(matrix, SampledPacket(*pair, frame), outcome)
 
 
-def _build_difference(matrix: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
+def _build_difference(matrix: Expectations, question: SampledPacket, found: str) -> DifferenceView:
     verdict = matrix.verdicts(question.source, question.to)[question.traffic]
     source = matrix.endpoints[question.source]
     to = matrix.endpoints[question.to]

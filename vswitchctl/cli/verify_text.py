@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
-from vswitchctl.diagnostics.verification.verdicts import Why
+from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 ALL = "✓"
 SOME = "◐"
 NONE = "·"
+UNDECIDED = "?"
 DIFFERS = "✗"
 SELF = ""
 
@@ -158,7 +159,7 @@ def _cell_symbol(
         return ALL
     if any(reaches) or _by_other_ways(view, cell):
         return SOME
-    return NONE
+    return UNDECIDED if Why.UNDECIDED in cell.why else NONE
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
@@ -194,11 +195,16 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
         others = _by_other_ways(view, cell)
+        source = _group_label(view.groups[cell.source].members)
+        to = _group_label(view.groups[cell.to].members)
+        undecided = [number for number, why in enumerate(cell.why) if why == Why.UNDECIDED]
+        if undecided:
+            kinds = _format_traffic(view.traffic, undecided)
+            yield f"{source} → {to}: undecided for {kinds}: {cell.reasons[undecided[0]]}"
+        stopped = [number for number in stopped if number not in undecided]
         is_stopped_by_acl = any(cell.why[number] in BY_RULES for number in stopped)
         if not stopped or not (passing or others or is_stopped_by_acl):
             continue
-        source = _group_label(view.groups[cell.source].members)
-        to = _group_label(view.groups[cell.to].members)
         yield f"{source} → {to}: {_format_traffic(view.traffic, [*passing, *others]) or 'nothing'}"
         reasons: dict[str, list[int]] = {}
         for number in stopped:

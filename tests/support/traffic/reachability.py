@@ -1,6 +1,6 @@
 """Pairs of endpoints that a topology connects, and what packets between them show.
 
-A witness beside `diagnostics/verification/expected_matrix.py`, from networks, links and routers alone.
+A witness beside `diagnostics/verification/expectations.py`, from networks, links and routers alone.
 
 Addresses overlap between tenants, so an answer proves nothing by its source address: every answer carries
 the name of the endpoint that gave it, and what counts is that name.

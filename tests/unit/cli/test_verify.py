@@ -11,7 +11,7 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, document
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.verify_text import isolation_lines
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.intent import Stored
@@ -39,7 +39,7 @@ WRONG = DifferenceView(
 
 def view(*differences: DifferenceView, isolation: IsolationView = HOLDS, beyond: int = 0) -> VerifyView:
     stored = Stored(pair(rule(protocol="tcp", ports=[80])), 3, {}, {"interfaces/a:eth0": "web.yaml:4"})
-    implied = ExpectedMatrix(stored.topology)
+    implied = Expectations(stored.topology)
     groups, cells, traffic = matrix_views(stored, implied, list(implied.endpoints), list(implied.endpoints))
     why = (f"{beyond} packets: on host 'hv2': it is silent",) if beyond else ()
     proof = ProofView(asked=8 - beyond, of=8, traces=20, beyond=beyond, unproven=why)
@@ -74,7 +74,7 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
 @pytest.mark.parametrize("target", ["a:eth0", "b:eth0"])
 def test_only_the_selected_pairs_are_explained(cli: CommandLine, api: Served, target: str) -> None:
     stored = Stored(pair(rule(action="deny", **{"from": "10.0.0.0/8"}), rule(protocol="tcp")), 3, {})
-    implied = ExpectedMatrix(
+    implied = Expectations(
         stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
     )
     groups, cells, traffic = matrix_views(stored, implied, list(implied.endpoints), [target])

@@ -8,7 +8,7 @@ from fastapi import Query
 
 from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
+from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Topology
@@ -47,7 +47,7 @@ def reachability(
 ) -> ReachabilityView:
     """Compute the reachability matrix of a topology, without checking the installed flows."""
     stored = host.inventory.stored(name)
-    matrix = ExpectedMatrix(stored.topology, _list_all_classes(stored.topology))
+    matrix = Expectations(stored.topology, _list_all_classes(stored.topology))
     ends = select_endpoints(matrix, within)
     count = len({matrix.class_of[end] for end in ends})
     if count > MAX_MATRIX_GROUPS:

@@ -90,9 +90,9 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
     yield (
         "through-host",
         (
-            "The traces end at the exit host of these routers. Through that host, their endpoints reach "
-            "everything that the outside reaches, including the forwards and public addresses of other "
-            "tenants: {}."
+            "The rules of the exit host of these routers are not traced. Through that host, their endpoints "
+            "reach everything that the outside reaches, including the forwards and public addresses of other "
+            "topologies: {}."
         ),
         [Section.ROUTERS.id(found.router) for found in find_exits(topology)],
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -12,8 +11,8 @@ from typing import Literal
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.verdicts import Verdict
+from vswitchctl.diagnostics.verification.assertions.passages import passages
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
@@ -23,9 +22,10 @@ from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
 from vswitchctl.topology.queries.routing import networks_of, router_of
 from vswitchctl.topology.queries.sflow import find_collecting_endpoints
-from vswitchctl.topology.queries.traffic_classes import Way
 
 TenantPair = tuple[str, str]
+
+UNDECIDED_WAY = "it is undecided whether an outside system passes packets between their routers or uplinks"
 
 
 @dataclass
@@ -33,7 +33,7 @@ class Isolation:
     """Checks every packet that the `verify` command traces for leaks between tenants."""
 
     stored: Stored
-    implied: ExpectedMatrix
+    implied: Expectations
     judge: Judge
     _followed: dict[str, int] = field(default_factory=dict)
     _lost: dict[str, int] = field(default_factory=dict)
@@ -61,7 +61,11 @@ class Isolation:
         """
         sender = self.implied.endpoints[source]
         self._followed[sender.tenant] = self._followed.get(sender.tenant, 0) + 1
-        if to is not None and self.implied.endpoints[to].tenant != sender.tenant:
+        if (
+            to is not None
+            and to in self.implied.endpoints
+            and self.implied.endpoints[to].tenant != sender.tenant
+        ):
             pair = sender.tenant, self.implied.endpoints[to].tenant
             self._tried.setdefault(pair, set()).add((source, to))
         for reached in sorted(walk.reached):
@@ -70,7 +74,7 @@ class Isolation:
                 continue
             pair = sender.tenant, self.stored.topology.networks[network].tenant
             is_connected = self._routers(sender.network, network) or (
-                walk.translations and pair in self._nat_routers
+                walk.translations and (*pair, True) in self._outer_routers
             )
             if pair[0] != pair[1] and not is_connected:
                 self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
@@ -94,23 +98,26 @@ class Isolation:
         ]
 
     @cached_property
-    def _nat_routers(self) -> Mapping[TenantPair, Sequence[str]]:
-        """Return the routers through whose outside addresses a tenant reaches another, or replies to it."""
-        matrix = self.implied
+    def _outer_routers(self) -> Mapping[tuple[str, str, bool], set[str]]:
+        """Return the routers through whose outside a packet of one tenant, or its reply, may reach another.
+
+        The last part of a key says whether the way is certain.
+        """
+        expected = self.implied
         routers = router_of(self.stored.topology)
-        kinds = [index for index, kind in enumerate(matrix.traffic) if kind.way is Way.NAT]
-        found = defaultdict[TenantPair, set[str]](set)
-        for source, to in permutations(matrix.classes if kinds else (), 2):
-            a = source.first
-            b = to.first
-            if a.tenant != b.tenant and any(
-                _passes_at_first(matrix.verdicts(a.end, b.end)[kind]) for kind in kinds
-            ):
-                for pair in permutations((a.tenant, b.tenant)):
-                    found[pair[0], pair[1]].update(
-                        routers[end.network] for end in (a, b) if end.network in routers
-                    )
-        return {pair: sorted(names) for pair, names in found.items()}
+        found: dict[tuple[str, str, bool], set[str]] = {}
+        for a, b in permutations((members[0] for members in expected.classes), 2):
+            names = {routers[end.network] for end in (a, b) if end.network in routers}
+            known = found.get((a.tenant, b.tenant, True))
+            if a.tenant == b.tenant or (known is not None and names <= known):
+                continue
+            pair = expected.pair(a.end, b.end)
+            for way in pair.ways:
+                is_outer = (way.targets or way.is_relayed) and pair.is_linked(way)
+                if is_outer and any(passages(expected.site, a.sender.party, b.receiver.party, way)):
+                    for tenant, other in permutations((a.tenant, b.tenant)):
+                        found.setdefault((tenant, other, way.is_certain), set()).update(names)
+        return found
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
         path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
@@ -161,7 +168,9 @@ class Isolation:
             name
             for name, router in self.stored.topology.routers.items()
             if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
-        ] or list(self._nat_routers.get((tenant, other_tenant), ()))
+        ] or sorted(self._outer_routers.get((tenant, other_tenant, True), ()))
+        if (tenant, other_tenant, False) in self._outer_routers:
+            unknown = unknown or UNDECIDED_WAY
         counterexample = self._false.get((tenant, other_tenant))
         has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
         followed = self._followed.get(tenant, 0)
@@ -187,8 +196,3 @@ class Isolation:
             counterexample=counterexample,
             exposed=exposed,
         )
-
-
-def _passes_at_first(verdict: Verdict) -> bool:
-    """Check whether the first packet arrives, even if its reply does not."""
-    return verdict.reaches or verdict.back

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.other_ways import Attempt
-from vswitchctl.diagnostics.verification.outside import NatPath
-from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
+from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, address_text
+from vswitchctl.diagnostics.verification.assertions.services import Packet as Service
+from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.nat_paths import NatPath
+from vswitchctl.diagnostics.verification.reasons import Verdict, Why
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, SCTP, TCP, UDP
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.pipeline.client_shares import address_share, count_shares, port_offset
 from vswitchctl.topology.queries.nat import target
-from vswitchctl.topology.queries.traffic_classes import ECHO, SOURCE_PORT, Traffic, Way
+from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.traffic_classes import ECHO, SOURCE_PORT, Traffic
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 UNDECLARED_MAC = "0a:00:00:00:00:01"
@@ -32,7 +34,7 @@ ADDRESSES_PER_SHARE = 16
 
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
-ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
+ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK, Why.UNDECIDED})
 """The verdict reasons for which `verify` also checks that forged packets are blocked."""
 
 
@@ -64,15 +66,22 @@ def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> Sent
     return _build_packet(traffic, source.mac, mac, *addresses)
 
 
-def other_way_packet(source: Sender, to: Sender, traffic: Traffic, attempt: Attempt) -> SentPacket:
-    """Build the first packet of an attempt that uses other addresses than the primary ones."""
-    is_routed = traffic.way is Way.NAT or source.network != to.network
-    next_hop = source.topology.gateway_mac(source.network) if is_routed else to.mac
-    parse = IPv4Address if traffic.version == 4 else IPv6Address
-    addresses = (str(parse(number)) for _, number in (attempt.source, attempt.destination))
-    return _build_packet(
-        attempt.ports[0] if attempt.ports else traffic, attempt.mac or source.mac, next_hop, *addresses
+def packet_on(way: Way, service: int, source: Sender, to: Sender, traffic: Traffic) -> SentPacket:
+    """Build the first packet of a way that has one source address."""
+    next_hop = source.topology.gateway_mac(source.network) if way.entity else to.mac
+    address = address_text(way.sources.edges[0])
+    mac = source.mac_of(address)
+    sent = replace(traffic, port=Service.of(service).port)
+    return _build_packet(sent, mac, next_hop, address, address_text(way.destinations.edges[0]))
+
+
+def relayed_packet(packet: SentPacket, way: Way, topology: Topology) -> SentPacket:
+    """Return a packet as the exit host passes it to the second router of a way."""
+    fields = {"dl_src": OUTSIDE_MAC, "dl_dst": topology.gateway_mac(way.outer_networks[1])}
+    fields["nw_src" if packet.ip_version == 4 else "ipv6_src"] = address_text(
+        (way.seen or way.sources).edges[0]
     )
+    return replace(packet, fields=packet.fields | fields)
 
 
 def _build_packet(
@@ -97,30 +106,23 @@ def _build_packet(
 
 
 def outgoing_packet(way: NatPath, source: Sender) -> SentPacket:
-    """Build a test packet for outbound NAT, from an endpoint to the router's external next hop."""
-    gateway = source.topology.gateway_mac(source.network)
-    if not way.is_translated:
-        return _build_packet(way.traffic, source.mac, gateway, way.address, way.peer)
-    packet = first_packet(way.traffic, source, source, gateway)
-    return replace(packet, fields={**packet.fields, "nw_dst": way.peer})
+    """Build a test packet from an endpoint to the outside."""
+    return _build_packet(
+        way.traffic, source.mac, source.topology.gateway_mac(source.network), way.own, way.peer
+    )
 
 
 def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str) -> SentPacket:
-    """Build a packet that arrives through an uplink and is addressed to an outside NAT address."""
+    """Build a packet that arrives through an uplink and is addressed to an outside address."""
+    client, port = _choose_client(way, topology)
+    packet = _build_packet(way.traffic, OUTSIDE_MAC, topology.gateway_mac(network), client, way.address)
+    fields = dict(packet.fields)
+    if way.service:
+        fields[f"{PROTOCOL_KEYWORDS[way.traffic.protocol]}_src"] = str(port)
     node = topology.nodes[uplink]
-    tag = node.trunk.get(network) if isinstance(node, Uplink) else None
-    if not way.is_translated:
-        packet = _build_packet(way.traffic, OUTSIDE_MAC, topology.gateway_mac(network), way.peer, way.address)
-        return packet if tag is None else replace(packet, fields={**packet.fields, "dl_vlan": str(tag)})
-    fields = {"dl_src": OUTSIDE_MAC, "dl_dst": topology.gateway_mac(network), "nw_ttl": TTL}
-    fields |= {"nw_src": way.peer, "nw_dst": str(IPv4Address(way.addresses.first))}
-    if tag is not None:
-        fields["dl_vlan"] = str(tag)
-    if way.traffic.protocol == ICMP:
-        return SentPacket({"icmp": "", **fields, "icmp_type": str(ECHO[4])})
-    word = PROTOCOL_KEYWORDS[way.traffic.protocol]
-    fields["nw_src"], port = _choose_client(way, topology)
-    return SentPacket({word: "", **fields, f"{word}_src": str(port), f"{word}_dst": str(way.traffic.port)})
+    if isinstance(node, Uplink) and network in node.trunk:
+        fields["dl_vlan"] = str(node.trunk[network])
+    return replace(packet, fields=fields)
 
 
 def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
@@ -138,15 +140,15 @@ def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
     shares = count_shares(len(ends))
     if not way.clients:
         return way.peer, FIRST_DYNAMIC_PORT ^ port_offset(way.peer, ends.index(way.end), shares)
-    for addresses in way.clients:
-        for address in (str(IPv4Address(number)) for number in addresses[: ADDRESSES_PER_SHARE * shares]):
+    for span in way.clients.pairs():
+        for address in map(address_text, range(*span)[: ADDRESSES_PER_SHARE * shares]):
             if ends[address_share(address, shares) % len(ends)] == way.end:
                 return address, SOURCE_PORT
     raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
 
 
 def macs(
-    implied: ExpectedMatrix, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
+    implied: Expectations, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
 ) -> Iterator[str]:
     """Yield the destination MAC addresses for the test packets between two endpoints.
 
@@ -160,7 +162,8 @@ def macs(
         yield gateway if by_gateway else to.mac
         return
     yield to.mac
-    if traffic.version and implied.paths.has_gateway(source.network, traffic.version):
+    routed = implied.site.ways.routed_addresses(source.network)
+    if traffic.version and source.network in router_of(topology) and routed & VERSIONS[traffic.version]:
         yield gateway
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address
@@ -22,14 +23,15 @@ from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge, describe_unfollowed
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assertions.check import stored_assertion_views
+from vswitchctl.diagnostics.verification.assertions.routers import router_models
+from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.assumptions import assumptions
 from vswitchctl.diagnostics.verification.batches import TraceGenerator, trace_in_batches
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
+from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
-from vswitchctl.diagnostics.verification.other_ways import Attempt
-from vswitchctl.diagnostics.verification.outside import (
+from vswitchctl.diagnostics.verification.nat_paths import (
     NatPath,
     find_failed_check,
     find_nat_paths,
@@ -42,10 +44,12 @@ from vswitchctl.diagnostics.verification.packets import (
     first_packet,
     incoming_packet,
     macs,
-    other_way_packet,
     outgoing_packet,
+    packet_on,
+    relayed_packet,
 )
 from vswitchctl.diagnostics.verification.protections import site_protections
+from vswitchctl.diagnostics.verification.reasons import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.sample import (
     Sample,
     SampledPacket,
@@ -53,7 +57,6 @@ from vswitchctl.diagnostics.verification.sample import (
     group_by_policy_and_bridge,
 )
 from vswitchctl.diagnostics.verification.unknowns import find_unknowns, older_host_assumptions
-from vswitchctl.diagnostics.verification.verdicts import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
@@ -74,7 +77,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
-from vswitchctl.topology.queries.traffic_classes import Traffic, Way, list_traffic_classes, with_other_ways
+from vswitchctl.topology.queries.traffic_classes import Way as Addressing
+from vswitchctl.topology.queries.traffic_classes import list_traffic_classes, with_other_ways
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PACKETS_PER_PROGRESS_REPORT = 200
@@ -146,7 +150,7 @@ class VerifyService:
             faults,
         )
         stored = hosts.topology(request.topology)
-        matrix = ExpectedMatrix(
+        matrix = Expectations(
             stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
         )
         sources = select_endpoints(matrix, request.source)
@@ -205,13 +209,15 @@ class _Proof:
     The run traces each test packet, and checks that the packet does not leak to another tenant.
     """
 
-    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: ExpectedMatrix) -> None:
+    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: Expectations) -> None:
         self._hosts = hosts
         self._switches = switches
         self._stored = stored
         self._matrix = implied
         self._judge = Judge(switches.names, hosts.owners)
         self._mtus = network_mtus(stored.topology)
+        routers = router_models(stored.topology)
+        self._target_counts = Counter(one.entity for router in routers for one in router.entrances)
         self._senders: dict[str, Sender | UserError] = {}
         self._unproven: dict[str, int] = {}
         self._traces = 0
@@ -251,7 +257,7 @@ class _Proof:
 
     def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
-        nat_paths = find_nat_paths(self._stored.topology)
+        nat_paths = find_nat_paths(self._matrix)
         self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
@@ -284,7 +290,7 @@ class _Proof:
                 "external address of the router. The hosts choose the receiver at run time"
             )
         if way.incoming:
-            ingress = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
+            ingress = self._locate_uplink(uplinks[0])
             walk = yield from self._follow(ingress, None, incoming_packet(way, topology, uplinks[0], outer))
             arrivals = walk.reached.keys() & {way.end, inner.via}
             is_correct = bool(arrivals)
@@ -299,7 +305,7 @@ class _Proof:
         lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
         if lost and len(lost) == len(arrivals):
             self.blocked.add(lost[0].fault, *_pair_of(way))
-        if not way.incoming and way.is_translated:
+        if not way.incoming and way.traffic.version == 4:
             if is_correct and not walk.translations and len(uplinks) > 1:
                 raise UserError(
                     "another host on the physical LAN translates the source address of these packets"
@@ -425,20 +431,25 @@ class _Proof:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
         traffic = self._matrix.traffic[question.traffic]
         verdict = self._matrix.verdicts(question.source, question.to)[question.traffic]
-        one_way = verdict.why in ISOLATION_REASONS or not traffic.version
         outcome = None
-        if traffic.way:
-            attempt = self._matrix.attempt(source.end, to.end, traffic)
-            self._refuse_untraceable(to, traffic, attempt)
-            packets = [other_way_packet(source, to, traffic, attempt)]
-            one_way = not attempt.has_reply
-        else:
-            next_hops = macs(self._matrix, source, to, traffic, verdict)
-            packets = [first_packet(traffic, source, to, mac) for mac in next_hops]
-        for packet in packets:
-            outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
-            if outcome.delivered:
-                break
+        if not traffic.way:
+            one_way = verdict.why in ISOLATION_REASONS or verdict.is_relayed or not traffic.version
+            # A packet that belongs on the way through the exit host must not arrive directly either.
+            for mac in [to.mac] if verdict.is_relayed else macs(self._matrix, source, to, traffic, verdict):
+                packet = first_packet(traffic, source, to, mac)
+                outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
+                if outcome.delivered:
+                    break
+        if traffic.way or verdict.is_relayed:
+            _, way, service = self._matrix.pair(source.end, to.end).predict(traffic)
+            assert way is not None  # noqa: S101  # The sample omits the verdicts that have no packet.
+            self._refuse_untraceable(way)
+            packet = packet_on(way, service, source, to, traffic)
+            if verdict.is_relayed:
+                outcome = yield from self._trace_through_host(source, to, packet, way)
+            else:
+                one_way = traffic.way is Addressing.OTHER_ADDRESS
+                outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
         self._asked += 1
         if outcome is not None and outcome.delivered != verdict.reaches:
             self.differences.append(self._difference(question, outcome))
@@ -446,32 +457,49 @@ class _Proof:
             self.blocked.add(outcome.loss.fault, question.source, question.to)
         return True
 
-    def _refuse_untraceable(self, to: Sender, traffic: Traffic, attempt: Attempt) -> None:
+    def _refuse_untraceable(self, way: Way) -> None:
         """Raise UserError if the path of a packet through NAT is chosen at run time."""
-        if attempt.is_balanced:
+        if not way.targets or not way.is_certain:
+            return
+        if self._target_counts[way.entity] > 1:
             raise UserError("a port forward with several targets chooses the receiver of these packets")
-        topology = self._stored.topology
-        outer = (
-            router.outside or "" for router in topology.routers.values() if to.network in router.networks
-        )
-        if traffic.way is Way.NAT and len(uplinks_of(topology, next(outer, ""))) > 1:
+        if len(uplinks_of(self._stored.topology, way.networks[0])) > 1:
             raise UserError(
                 "several hosts share the physical LAN, so any of them might translate these packets"
             )
 
+    def _trace_through_host(
+        self, source: Sender, to: Sender, packet: SentPacket, way: Way
+    ) -> TraceGenerator[_TraceOutcome]:
+        """Trace a connection to the exit host, and again from there to the receiver."""
+        topology = self._stored.topology
+        left, entered = (self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks)
+        first = yield from self._trace_round_trip(source, left, packet, False, Addressing.NAT)
+        if not first.delivered:
+            return first
+        inward = relayed_packet(packet, way, topology)
+        second = yield from self._trace_round_trip(entered, to, inward, False, Addressing.NAT)
+        return second._replace(loss=first.loss or second.loss)
+
+    def _locate_uplink(self, name: str) -> Sender:
+        return find_entry(self._switches.cross(name), f"{self._stored.topology.name}/{name}")
+
     def _trace_round_trip(
-        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool, way: Way
+        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool, way: Addressing
     ) -> TraceGenerator[_TraceOutcome]:
         forth = yield from self._trace_direction(source, to, packet)
         if not forth.delivered or one_way:
             return forth
-        version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
-        gateway = not way and self._matrix.by_gateway(to.end, source.end, version)
-        mac = to.topology.gateway_mac(to.network) if gateway else source.mac
-        if forth.walk.translations:  # If NAT changed the request, reply to the translated address.
-            packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-            mac = reply_destination_mac(to, packet.fields["nw_src"], source, packet)
-        reply = yield from self._trace_direction(to, source, packet.turned(to, mac), forth.walk)
+        arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
+        if not source.is_end or not to.is_end:
+            answer = arrived.turned(to, to.topology.gateway_mac(to.network))
+        elif forth.walk.translations:  # If NAT changed the request, reply to the translated address.
+            answer = arrived.turned(to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived))
+        else:
+            version = packet.ip_version
+            gateway = not way and self._matrix.by_gateway(to.end, source.end, version)
+            answer = packet.turned(to, to.topology.gateway_mac(to.network) if gateway else source.mac)
+        reply = yield from self._trace_direction(to, source, answer, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
     def _trace_direction(

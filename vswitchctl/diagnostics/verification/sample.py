@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.verdicts import Verdict, Why
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.predictions import Endpoint
+from vswitchctl.diagnostics.verification.reasons import Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 """The reasons to skip a test packet: its sender has no suitable address, route or next hop."""
@@ -17,7 +17,7 @@ UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 class SampledPacket(NamedTuple):
     """A test packet between two endpoints.
 
-    `traffic` gives the kind of packet, such as ICMP, as an index into `ExpectedMatrix.traffic`.
+    `traffic` gives the kind of packet, such as ICMP, as an index into `Expectations.traffic`.
     """
 
     source: str
@@ -41,7 +41,7 @@ class Sample:
 
 
 def choose_sample(
-    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
+    implied: Expectations, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> Sample:
     """Choose a deterministic sample of at most `limit` test packets to trace.
 
@@ -71,7 +71,7 @@ def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
     return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNTRACED_REASONS]
 
 
-def _count_packets(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
+def _count_packets(implied: Expectations, sources: Sequence[str], targets: Sequence[str]) -> int:
     """Count the packets that would be traced without sampling.
 
     The function multiplies the sizes of endpoint groups instead of visiting each endpoint pair.
@@ -102,16 +102,16 @@ def _count_packets(implied: ExpectedMatrix, sources: Sequence[str], targets: Seq
     )
 
 
-def _packets_for_pairs(implied: ExpectedMatrix, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
+def _packets_for_pairs(implied: Expectations, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
     for source, to in pairs:
         if implied.endpoints[source].node != implied.endpoints[to].node:
             for number in _traceable_traffic(implied.verdicts(source, to)):
                 yield SampledPacket(source, to, number)
 
 
-def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
+def group_by_policy_and_bridge(implied: Expectations, ends: Sequence[str]) -> list[list[Endpoint]]:
     """Group the endpoints that have the same policy and the same switch."""
-    groups: dict[tuple[int, str], list[PlacedEndpoint]] = {}
+    groups: dict[tuple[int, str], list[Endpoint]] = {}
     for end in ends:
         endpoint = implied.endpoints[end]
         groups.setdefault((implied.class_of[end], endpoint.switch), []).append(endpoint)
@@ -119,7 +119,7 @@ def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> 
 
 
 def _representatives(
-    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
+    implied: Expectations, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
     """Yield one (source, target) endpoint pair to trace for each pair of endpoint groups.
 

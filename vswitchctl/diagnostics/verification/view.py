@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Sequence, Set
 from itertools import permutations
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.verdicts import Verdict, Why, deciding_entity, explain_verdict
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.reasons import Verdict, Why, deciding_entity, explain_verdict
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.topology.queries.traffic_classes import Traffic, Way
@@ -25,7 +25,7 @@ class UnmetExpectation(NamedTuple):
     traffic: int
 
 
-def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
+def find_unmet_expectations(implied: Expectations) -> Iterator[UnmetExpectation]:
     """Yield the endpoint pairs that violate the `expect` section of the topology file.
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
@@ -38,7 +38,7 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
     expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
     verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
     for a, b in implied.pairs():
-        if implied.leaves(a, b):
+        if implied.site.ways.leaves_into(implied.endpoints[a].network, implied.endpoints[b].network):
             continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
         classes = implied.class_of[a], implied.class_of[b]
         if classes not in verdicts:
@@ -50,7 +50,7 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
 
 
 def _find_blocked_and_allowed(
-    implied: ExpectedMatrix, verdicts: Sequence[Verdict]
+    implied: Expectations, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
     """Return the indexes of one blocked and one allowed kind of traffic between two endpoints.
 
@@ -83,7 +83,7 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 
 
 def matrix_views(
-    stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
+    stored: Stored, implied: Expectations, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
     """Build the API's table of the traffic that is allowed between groups of endpoints.
 
@@ -91,16 +91,15 @@ def matrix_views(
     """
     shown = {*sources, *targets}
     members = [
-        tuple(endpoint.end for endpoint in group.members if endpoint.end in shown)
-        for group in implied.classes
+        tuple(endpoint.end for endpoint in group if endpoint.end in shown) for group in implied.classes
     ]
     numbers = [number for number, ends in enumerate(members) if ends]
     groups = tuple(
         EndpointsView(
             members=members[number],
-            tenant=implied.classes[number].first.tenant,
-            network=implied.classes[number].first.network,
-            acls=implied.classes[number].first.acls,
+            tenant=implied.classes[number][0].tenant,
+            network=implied.classes[number][0].network,
+            acls=implied.classes[number][0].station.acls,
         )
         for number in numbers
     )
@@ -108,11 +107,16 @@ def matrix_views(
     return (
         groups,
         tuple(_build_cells(stored, implied, numbers, *selected)),
-        tuple(map(_traffic_view, implied.traffic, implied.direct_twins)),
+        tuple(_traffic_view(kind, implied.traffic) for kind in implied.traffic),
     )
 
 
-def _traffic_view(traffic: Traffic, direct: tuple[int, ...]) -> TrafficView:
+def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
+    direct = [
+        index
+        for index, kind in enumerate(kinds)
+        if traffic.way and not kind.way and kind.name == traffic.name
+    ]
     return TrafficView.model_validate(
         {
             "name": traffic.name,
@@ -126,7 +130,7 @@ def _traffic_view(traffic: Traffic, direct: tuple[int, ...]) -> TrafficView:
 
 
 def _build_cells(
-    stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int], sources: Set[int], targets: Set[int]
+    stored: Stored, implied: Expectations, numbers: Sequence[int], sources: Set[int], targets: Set[int]
 ) -> Iterator[CellView]:
     for index, a in enumerate(numbers):
         for to, b in enumerate(numbers):
@@ -150,7 +154,7 @@ def _build_cells(
 
 
 def decided_by(
-    stored: Stored, implied: ExpectedMatrix, pair: tuple[str, str], verdict: Verdict
+    stored: Stored, implied: Expectations, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
     """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
     source = implied.endpoints[pair[0]]
@@ -160,7 +164,7 @@ def decided_by(
 
 
 def expectation_views(
-    stored: Stored, implied: ExpectedMatrix, sources: Collection[str], targets: Collection[str]
+    stored: Stored, implied: Expectations, sources: Collection[str], targets: Collection[str]
 ) -> Iterator[DifferenceView]:
     """Report where a topology file's `expect` section contradicts the file's networks and ACLs.
 

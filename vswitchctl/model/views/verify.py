@@ -71,7 +71,8 @@ class CellView(View):
     why: tuple[str, ...] = Field(
         description=(
             "For each traffic class, a keyword that explains the result, such as 'rule', 'no-rule', "
-            "'route' or 'address'."
+            "'route' or 'address'. With 'undecided', `reaches` is false, but an outside system may pass the "
+            "packets on."
         )
     )
     reasons: tuple[str, ...] = Field(
@@ -190,7 +191,7 @@ class IsolationView(View):
     counterexample: CounterexampleView | None = None
     reason: str = Field(
         "",
-        description="If the result has `unknowns` and the status is `unproven`, the first of their reasons.",
+        description="If the status is `unproven`, the first reason of `unknowns`, or an undecided way.",
     )
     exposed: int = Field(
         0,

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.diagnostics.verification.batches import trace_in_batches
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.proof import _Proof
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
@@ -37,7 +37,7 @@ def test_a_flood_to_thousands_of_ports_is_traced_whole() -> None:
 
 
 def test_a_loop_does_not_prove_isolation() -> None:
-    matrix = ExpectedMatrix(lan())
+    matrix = Expectations(lan())
     proof = _Proof(Mock(), Mock(names=HostNames({}, {}, {}, {})), Stored(lan(), 1, {}), matrix)
     trace = proof._counted("a:i", proof._follow(Mock(end="a:i", bridge="br", port=1), None, Packet({})))
     errors: list[Exception] = []

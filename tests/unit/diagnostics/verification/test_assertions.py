@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.samples.asserted_shop import SHOP, WITHOUT_ASSERTIONS, edited, errors_in
 from vswitchctl.diagnostics.verification.assertions import work
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.topology import TopologyBuilder
 from vswitchctl.topology.load import load_text
@@ -331,7 +331,7 @@ def test_a_check_that_reaches_its_limit_never_says_holds(monkeypatch):
     ],
 )
 def test_reachable_applies_as_before_and_assertions_alone_do_not_turn_it_on(text, is_met):
-    assert any(find_unmet_expectations(ExpectedMatrix(load_text(text).require()))) != is_met
+    assert any(find_unmet_expectations(Expectations(load_text(text).require()))) != is_met
 
 
 def test_the_builder_writes_assertions():

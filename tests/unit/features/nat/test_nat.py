@@ -17,8 +17,8 @@ from vswitchctl.diagnostics.tracing.translations import (
     flow_translation,
     reply_translation,
 )
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.outside import find_nat_paths
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.nat_paths import find_nat_paths
 from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.topology import Topology
@@ -126,7 +126,7 @@ def with_a_server_outside() -> Topology:
 
 def test_endpoints_reach_the_outer_network_and_are_not_reached_by_their_own_addresses() -> None:
     topology = with_a_server_outside()
-    implied = ExpectedMatrix(topology)
+    implied = Expectations(topology)
     reaches = {
         pair: any(verdict.reaches for verdict in implied.verdicts(*pair))
         for pair in implied.pairs()
@@ -136,7 +136,7 @@ def test_endpoints_reach_the_outer_network_and_are_not_reached_by_their_own_addr
         ("web1:eth0", "www:eth0"),
         ("web3:eth0", "www:eth0"),
     }
-    assert {(way.incoming, way.end, way.address) for way in find_nat_paths(topology)} == {
+    assert {(way.incoming, way.end, way.address) for way in find_nat_paths(Expectations(topology))} == {
         (False, "web1:eth0", "198.51.100.9"),
         (True, "web1:eth0", "198.51.100.9"),
         (False, "web3:eth0", "198.51.100.2-198.51.100.5"),
@@ -155,7 +155,7 @@ def test_a_floating_ip_is_a_way_in_if_any_outside_client_is_allowed(rule, expect
     text = POOL.replace("forwards: {port: 80-81, to: [web1, web2, web3]}", "floating: {198.51.100.9: web2}")
     text = text.replace("ip: 10.1.0.12/24", "ip: 10.1.0.12/24, acls: db")
     topology = load_text(f"{text}acls: {{db: [{{direction: in, action: allow, {rule}}}]}}\n").require()
-    ways = ((way.peer, way.traffic.port) for way in find_nat_paths(topology) if way.incoming)
+    ways = ((way.peer, way.traffic.port) for way in find_nat_paths(Expectations(topology)) if way.incoming)
     assert next(ways, None) == expected
 
 

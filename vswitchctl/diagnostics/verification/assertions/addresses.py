@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.model.identifiers import split_address, strip_prefix_length
-from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
+from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
 
 T = TypeVar("T")
 

@@ -10,12 +10,13 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS
 from vswitchctl.diagnostics.verification.assertions.attachments import Routes, list_attachments
 from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
+from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Remote
 from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
 from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import (
     ALL_ICMP,
+    EVERY_SERVICE,
     TCP,
     reply_services,
     whole_protocols,
@@ -63,15 +64,16 @@ def usable_parts(site: Site, a: End, b: End, whole: Way, box: Box) -> Iterator[W
 
 
 def _narrowed(site: Site, a: End, b: End, way: Way, box: Box) -> Way:
-    def sent_by(end: End) -> Ranges:
+    def sent_by(end: End, other: End) -> Ranges:
         """Return the destinations for which a station's routes agree with the way."""
         network = end.party.terminal.port.network
         if not way.entity:
-            return end.routes.on_link | end.routes.by_gateway & site.ways.routed_addresses(network)
+            returned = end.routes.by_gateway & site.ways.routed_addresses(network)
+            return end.routes.on_link | (returned and returned & site.ways.delivered_to(other.party.terminal))
         # In an outside network, the addresses of NAT are on the link.
         return end.routes.by_gateway | end.routes.on_link & site.ways.nat_addresses(network)
 
-    answered = sent_by(b) & (EVERY_ADDRESS if way.returns is None else way.returns)
+    answered = sent_by(b, a) & (EVERY_ADDRESS if way.returns is None else way.returns)
     sources = way.sources & box.sources
     seen = way.seen
     if seen is None:
@@ -83,7 +85,7 @@ def _narrowed(site: Site, a: End, b: End, way: Way, box: Box) -> Way:
     return way._replace(
         sources=sources,
         seen=seen,
-        destinations=way.destinations & sent_by(a) & (EVERY_ADDRESS if way.targets else box.targets),
+        destinations=way.destinations & sent_by(a, b) & (EVERY_ADDRESS if way.targets else box.targets),
         targets=way.targets and way.targets & box.targets,
         services=way.before_nat(box.services),
     )
@@ -125,11 +127,13 @@ def _passing(site: Site, end: End, remote: Remote, wanted: Ranges) -> Iterator[t
         tracked = reduce(and_, (one.tracked for one in verdicts), allowed)
         for part, reply_variants in reply_rules.split(remote._replace(addresses=addresses)):
             site.work.spend(4 * len(reply_variants))
-            answered = (_answered(reply_rules, bits, allowed, tracked) for bits in reply_variants)
+            answered = (
+                _answered(site.replies, reply_rules, bits, allowed, tracked) for bits in reply_variants
+            )
             yield part, reduce(and_, answered)
 
 
-def _answered(rules: Filter, bits: int, allowed: Ranges, tracked: Ranges) -> Ranges:
+def _answered(replies: Ranges, rules: Filter, bits: int, allowed: Ranges, tracked: Ranges) -> Ranges:
     """Return those of the allowed services whose replies pass the rules of the other direction."""
     if not rules.entries:
         return allowed
@@ -137,22 +141,34 @@ def _answered(rules: Filter, bits: int, allowed: Ranges, tracked: Ranges) -> Ran
     denied = verdicts.stateless - verdicts.allowed
     # Without a conntrack entry, a reply looks like a first packet, which is invalid in TCP and ICMP.
     untracked = verdicts.allowed - (verdicts.tracked & (TCP | ALL_ICMP))
-    lost_tracked = whole_protocols(reply_services(tracked) & denied)
-    lost_untracked = whole_protocols(reply_services(allowed - tracked) - untracked)
+    lost_tracked = whole_protocols(reply_services(tracked) & replies & denied)
+    lost_untracked = whole_protocols((reply_services(allowed - tracked) & replies) - untracked)
     return (tracked - lost_tracked) | (allowed - tracked - lost_untracked)
 
 
-def denials(end: End, station: Station, remote: Remote, service: Ranges) -> Iterator[Cause]:
-    """Yield the reasons why one end drops a packet or its reply."""
+class Drop(NamedTuple):
+    """The rules that drop a packet or its reply. `entry` is None if they only lack a rule that allows it."""
+
+    rules: Filter
+    entry: Entry | None
+    is_reply: bool = False
+
+    @classmethod
+    def of(cls, rules: Filter, bits: int, some: Ranges, *, is_reply: bool = False) -> Drop:
+        entry = rules.deciding_entry(bits, some - rules.verdicts(bits).allowed)
+        return cls(rules, None if entry is None or entry.allows else entry, is_reply)
+
+
+def find_drops(end: End, remote: Remote, service: Ranges, replies: Ranges = EVERY_SERVICE) -> Iterator[Drop]:
     rules = end.party.filter
     reply_rules = end.reply_filter
     for bits in _variants(rules, remote):
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:
-            yield denial(rules, bits, service, station, "the packet")
+            yield Drop.of(rules, bits, service)
         for back in _variants(reply_rules, remote):
-            if not _answered(reply_rules, back, service, verdicts.tracked & service):
-                yield denial(reply_rules, back, reply_services(service), station, "the reply")
+            if not _answered(replies, reply_rules, back, service, verdicts.tracked & service):
+                yield Drop.of(reply_rules, back, reply_services(service) & replies, is_reply=True)
 
 
 def _variants(rules: Filter, remote: Remote) -> Iterator[int]:
@@ -160,10 +176,19 @@ def _variants(rules: Filter, remote: Remote) -> Iterator[int]:
         yield from piece.variants
 
 
+def denials(end: End, station: Station, remote: Remote, service: Ranges) -> Iterator[Cause]:
+    """Yield the reasons why one end drops a packet or its reply."""
+    for drop in find_drops(end, remote, service):
+        yield _cause(drop, station, "the reply" if drop.is_reply else "the packet")
+
+
 def denial(rules: Filter, bits: int, some: Ranges, station: Station, what: str) -> Cause:
+    return _cause(Drop.of(rules, bits, some), station, what)
+
+
+def _cause(drop: Drop, station: Station, what: str) -> Cause:
     """Name the rule that drops some services, or else the ACL that lacks a rule for them."""
-    entry = rules.deciding_entry(bits, some - rules.verdicts(bits).allowed)
-    if entry is not None and not entry.allows:
-        return rule_cause(entry, what)
-    acl = rules.entries[-1].acl
+    if drop.entry is not None:
+        return rule_cause(drop.entry, what)
+    acl = drop.rules.entries[-1].acl
     return Cause(f"no rule of ACL '{acl}' allows {what} at {station.name}", Section.ACLS.id(acl))

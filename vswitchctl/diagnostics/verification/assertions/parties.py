@@ -11,6 +11,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRE
 from vswitchctl.diagnostics.verification.assertions.filters import Filter, Policy, Remote
 from vswitchctl.diagnostics.verification.assertions.outside import OUTSIDE, list_stations
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
+from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE
 from vswitchctl.diagnostics.verification.assertions.stations import (
     Label,
     Station,
@@ -45,10 +46,20 @@ class Party(NamedTuple):
 
 
 class Site:
-    """The stations, filters and ways of one topology. `other_vms` names VMs that need a stand-in too."""
+    """The stations, filters and ways of one topology.
 
-    def __init__(self, topology: Topology, work: Work, other_vms: frozenset[str] = frozenset()) -> None:
+    `other_vms` names VMs that need a stand-in too. Only the replies among `replies` need to pass the rules.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        work: Work,
+        other_vms: frozenset[str] = frozenset(),
+        replies: Ranges = EVERY_SERVICE,
+    ) -> None:
         self.topology = topology
+        self.replies = replies
         self.work = work
         future = stand_ins(topology, mentioned_vms(topology) | other_vms, work)
         self.stations = list_stations(topology, future)

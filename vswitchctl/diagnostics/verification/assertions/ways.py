@@ -149,6 +149,7 @@ class Ways:
         self.forwarded_services = Ranges.union(
             entrance.services for router in self._routers for entrance in router.entrances if entrance.port
         )
+        self._delivered: dict[Terminal, Ranges] = {}
         self._legs: dict[Terminal, dict[str, list[_Leg]]] = {}
         self._entrances: dict[Terminal, list[Way]] = {}
         self._inbound: dict[Terminal, list[tuple[str, Way]]] = {}
@@ -164,6 +165,21 @@ class Ways:
     def outer_addresses(self, network: str) -> Ranges:
         """Return the outside addresses of the router of an inside network."""
         return self._router_of[network].nat_addresses if network in self._router_of else NOTHING
+
+    def leaves_into(self, network: str, outside: str) -> bool:
+        """Check whether the router of an inside network has NAT addresses in an outside network."""
+        return bool(self.outer_addresses(network)) and self._router_of[network].outside == outside
+
+    def delivered_to(self, receiver: Terminal) -> Ranges:
+        """Return the destinations that the router of a station's network sends to that station."""
+        router = self._router_of.get(receiver.port.network)
+        if router is None:
+            return NOTHING
+        if receiver not in self._delivered:
+            hops = (hop for hop in router.table if hop.network == receiver.port.network)
+            legs = (_Leg(Way(NOTHING, router.table[hop], NOTHING), hop) for hop in hops)
+            self._delivered[receiver] = Ranges.union(_delivered(leg, receiver) for leg in legs)
+        return self._delivered[receiver]
 
     def has_exit_host(self, network: str) -> bool:
         """Check whether the router of an inside network reaches the outside through a host."""
@@ -259,10 +275,11 @@ class Ways:
     def _routed(self, sender: Terminal, sent: Way, router: RouterModel) -> Iterator[_Leg]:
         entity = Section.ROUTERS.id(router.name)
         network = sender.port.network
+        returns = router.routed_into(network) if sender.port.is_uplink else self.delivered_to(sender)
         for hop, destinations in router.table.items():
             way = sent._replace(destinations=sent.destinations & destinations, entity=entity)
             if way.destinations and hop.network != router.outside:
-                way = way._replace(returns=router.routed_into(network), networks=(network, hop.network))
+                way = way._replace(returns=returns, networks=(network, hop.network))
                 yield _Leg(way, hop, router)
             elif way.destinations:
                 for left in self._leaving(sender, way._replace(networks=(hop.network,)), router):
@@ -307,9 +324,10 @@ class Ways:
         """Return the ways from a router's outside network to a receiver behind it."""
         if receiver not in self._entrances:
             self._work.spend(len(router.entrances) // 8)
+            delivered = self.delivered_to(receiver)
             ways = []
             for entrance in router.entrances:
-                targets = _entrance_targets(entrance, router, receiver)
+                targets = _entrance_targets(entrance, receiver) & delivered
                 if not targets:
                     continue
                 is_translated = entrance.target is not None
@@ -401,18 +419,12 @@ def _delivered(leg: _Leg, receiver: Terminal) -> Ranges:
     return leg.way.destinations & (receiver.addresses | (port.accepted if finds_all else port.resolved))
 
 
-def _entrance_targets(entrance: Entrance, router: RouterModel, receiver: Terminal) -> Ranges:
-    """Return the addresses of the receiver to which an entrance leads."""
+def _entrance_targets(entrance: Entrance, receiver: Terminal) -> Ranges:
+    """Return the addresses to which an entrance leads, which depend on the receiver if it names a VM."""
     if entrance.target is None:
-        inner = entrance.addresses
-    else:
-        own = receiver.addresses & VERSIONS[4] if entrance.vm in receiver.vms else NOTHING
-        inner = entrance.target or own
-    if not inner & receiver.addresses and not inner & receiver.port.accepted:
-        return NOTHING
-    hops = (hop for hop in router.table if hop.network == receiver.port.network)
-    legs = (_Leg(Way(NOTHING, inner & router.table[hop], NOTHING), hop) for hop in hops)
-    return Ranges.union(_delivered(leg, receiver) for leg in legs)
+        return entrance.addresses
+    own = receiver.addresses & VERSIONS[4] if entrance.vm in receiver.vms else NOTHING
+    return entrance.target or own
 
 
 def _joined(first: Way, second: Way) -> Iterator[Way]:

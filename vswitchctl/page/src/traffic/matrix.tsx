@@ -18,7 +18,7 @@ type Cell = Schemas["CellView"];
 const MAX_GROUPS_WITH_TEXT = 8;
 const MAX_NAMED_MEMBERS = 2;
 
-const SYMBOLS = { all: "●", some: "◐", none: "○" };
+const SYMBOLS = { all: "●", some: "◐", none: "○", undecided: "?" };
 
 export function Matrix() {
   const { query } = route.value;
@@ -94,7 +94,7 @@ const WAYS = {
 
 /**
  * Return the verdict on each class of IP traffic for which both groups have addresses. Traffic by another way
- * is listed only if it passes although it does not pass between the primary addresses.
+ * is listed only if it may pass although it does not pass between the primary addresses.
  */
 function verdictsOf({ traffic }: Reachability, cell: Cell) {
   const verdicts = traffic
@@ -102,13 +102,20 @@ function verdictsOf({ traffic }: Reachability, cell: Cell) {
       ...kind,
       name: kind.name + WAYS[kind.way],
       reaches: cell.reaches[index],
+      isUndecided: cell.why[index] === "undecided",
       reason: cell.reasons[index],
       line: cell.sources[index],
     }))
     .filter((_, index) => cell.why[index] !== "address")
-    .filter(({ way, direct, reaches }) => !way || (reaches && !direct.some((twin) => cell.reaches[twin])));
+    .filter(({ way, reaches, isUndecided }) => !way || reaches || isUndecided)
+    .filter(({ direct }) => !direct.some((twin) => cell.reaches[twin]));
   const ipVerdicts = verdicts.filter(({ version }) => version);
   return ipVerdicts.some(({ reaches }) => reaches) ? ipVerdicts : verdicts;
+}
+
+function verdictWord({ reaches, isUndecided }: { reaches: boolean; isUndecided: boolean }): string {
+  if (isUndecided) return "undecided";
+  return reaches ? "allowed" : "blocked";
 }
 
 function groupName({ topology, groups }: Reachability, index: number): string {
@@ -154,11 +161,12 @@ function Grid({ matrix }: { matrix: Reachability }) {
     const verdicts = verdictsOf(matrix, cell);
     const allowed = verdicts.filter(({ reaches }) => reaches);
     let extent: keyof typeof SYMBOLS = "some";
-    if (!allowed.length) extent = "none";
+    if (!allowed.length) extent = verdicts.some(({ isUndecided }) => isUndecided) ? "undecided" : "none";
     else if (allowed.length === verdicts.length) extent = "all";
     const text = {
       all: "all traffic",
       none: "no traffic",
+      undecided: "undecided",
       some: [...new Set(allowed.map(({ name }) => name))].join(", "),
     }[extent];
     const label = `${groupName(matrix, source)} to ${groupName(matrix, to)}: ${text}`;
@@ -240,10 +248,8 @@ function CellDetails({ matrix, cell, onClose }: { matrix: Reachability; cell: Ce
           },
           {
             title: "Verdict",
-            value: ({ reaches }) => (reaches ? "allowed" : "blocked"),
-            render: ({ reaches }) => (
-              <Badge tone={reaches ? "ok" : "warn"}>{reaches ? "allowed" : "blocked"}</Badge>
-            ),
+            value: verdictWord,
+            render: (verdict) => <Badge tone={verdict.reaches ? "ok" : "warn"}>{verdictWord(verdict)}</Badge>,
           },
           { title: "Reason", width: 3.5, value: ({ reason }) => reason },
           {

@@ -7,16 +7,16 @@ from typing import Any
 import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
+from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
+from vswitchctl.diagnostics.verification.reasons import Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.sample import choose_sample
-from vswitchctl.diagnostics.verification.verdicts import Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
 
 
 def why(topology: Topology, source: str = "a:eth0", to: str = "b:eth0", name: str = "icmp") -> Why:
-    implied = ExpectedMatrix(topology)
+    implied = Expectations(topology)
     return next(
         verdict.why
         for traffic, verdict in zip(implied.traffic, implied.verdicts(source, to), strict=True)
@@ -35,7 +35,7 @@ def test_what_no_link_joins_does_not_reach() -> None:
 
 def test_a_rule_is_named_with_its_direction() -> None:
     topology = pair(rule(protocol="icmp", action="deny"), rule(protocol="tcp", ports=[80]))
-    implied = ExpectedMatrix(topology)
+    implied = Expectations(topology)
     there = dict(
         zip([one.name for one in implied.traffic], implied.verdicts("b:eth0", "a:eth0"), strict=True)
     )
@@ -51,7 +51,7 @@ def test_of_stateless_rules_the_answer_needs_one_of_its_own() -> None:
     out = rule(direction="out", protocol="udp", ports=[53], stateful=False)
     other = rule(protocol="tcp")
     assert why(pair(out, other), name="udp 53") is Why.NO_RULE
-    implied = ExpectedMatrix(pair(out, other))
+    implied = Expectations(pair(out, other))
     (verdict,) = [
         v
         for t, v in zip(implied.traffic, implied.verdicts("a:eth0", "b:eth0"), strict=True)
@@ -124,7 +124,7 @@ def thousand(members: int = 1000) -> Topology:
 
 
 def test_a_thousand_endpoints_cost_what_their_classes_cost() -> None:
-    implied = ExpectedMatrix(thousand())
+    implied = Expectations(thousand())
     classes = range(len(implied.classes))
     assert len(classes) == 80, "network, with ACLs or without, in the group or not"
     reach = sum(
@@ -148,7 +148,7 @@ def test_a_thousand_endpoints_cost_what_their_classes_cost() -> None:
 
 
 def test_a_sample_has_a_pair_of_every_two_classes() -> None:
-    implied = ExpectedMatrix(thousand(200))
+    implied = Expectations(thousand(200))
     ends = list(implied.endpoints)
     every = choose_sample(implied, ends, ends, 10**6)
     assert every.words == "" and len(every.questions) == every.of > 100_000
@@ -163,7 +163,7 @@ def test_a_sample_has_a_pair_of_every_two_classes() -> None:
 
 
 def test_names_stand_for_endpoints() -> None:
-    implied = ExpectedMatrix(pair())
+    implied = Expectations(pair())
     assert select_endpoints(implied, "a") == select_endpoints(implied, "a:eth0") == ["a:eth0"]
     assert (
         select_endpoints(implied, "lan")
@@ -177,12 +177,12 @@ def test_names_stand_for_endpoints() -> None:
 
 def test_expectations_are_held_against_the_rest_of_the_file() -> None:
     together = {"expect": {"reachable": [["a:eth0", "b:eth0"]]}}
-    assert list(find_unmet_expectations(ExpectedMatrix(pair()))) == []
-    assert list(find_unmet_expectations(ExpectedMatrix(pair(**together)))) == []
-    apart = list(find_unmet_expectations(ExpectedMatrix(pair(expect={"reachable": []}))))
+    assert list(find_unmet_expectations(Expectations(pair()))) == []
+    assert list(find_unmet_expectations(Expectations(pair(**together)))) == []
+    apart = list(find_unmet_expectations(Expectations(pair(expect={"reachable": []}))))
     assert [(one.source, one.to, one.expected) for one in apart] == [
         ("a:eth0", "b:eth0", False),
         ("b:eth0", "a:eth0", False),
     ]
-    closed = list(find_unmet_expectations(ExpectedMatrix(pair(rule(action="deny"), **together))))
+    closed = list(find_unmet_expectations(Expectations(pair(rule(action="deny"), **together))))
     assert [(one.source, one.to, one.expected) for one in closed] == [("b:eth0", "a:eth0", True)]

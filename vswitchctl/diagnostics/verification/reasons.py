@@ -1,19 +1,19 @@
-"""The verdict of the reachability matrix on one kind of traffic, and its explanation."""
+"""Say in keywords and in sentences why `verify` expects a packet to arrive or not."""
 
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.model.entity_id import Section, split_entity
+
+if TYPE_CHECKING:
+    from vswitchctl.diagnostics.verification.assertions.filters import Entry
+    from vswitchctl.diagnostics.verification.predictions import Endpoint
 
 
 class Why(StrEnum):
-    """The reason why a packet is expected to be delivered or dropped.
-
-    `REACHES` means that the packet is delivered. All other values are reasons for a drop.
-    """
+    """The reason for a drop, unless it is `REACHES` or `UNDECIDED`."""
 
     REACHES = "reaches"
     RULE = "rule"
@@ -26,6 +26,7 @@ class Why(StrEnum):
     ROUTER = "router"
     CUT = "cut"
     SECURITY = "security"
+    UNDECIDED = "undecided"
 
 
 class Verdict(NamedTuple):
@@ -35,6 +36,7 @@ class Verdict(NamedTuple):
     - `rule` is the number of the matching ACL rule, or 0 if there is none.
     - `back` is true if only the reply is dropped.
     - `at_source` is true if the drop happens at the endpoint that opens the connection.
+    - `is_relayed` is true if an exit host passes the packet from one router to another.
     """
 
     reaches: bool
@@ -43,24 +45,24 @@ class Verdict(NamedTuple):
     rule: int = 0
     back: bool = False
     at_source: bool = False
+    is_relayed: bool = False
+
+    def by_rule(self, entry: Entry) -> Verdict:
+        why = Why.REACHES if entry.allows else Why.RULE
+        return self._replace(why=why, entity=Section.ACLS.id(entry.acl), rule=entry.number)
 
 
-def of_reply(failure: Verdict | None) -> Verdict | None:
-    """Turn the failure of a path from the destination to the source into a verdict on the reply."""
-    return None if failure is None else failure._replace(back=True, at_source=not failure.at_source)
-
-
-def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
+def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
     if verdict.entity:
         return verdict.entity
     end = source if verdict.at_source else to
-    if verdict.why in (Why.TENANT, Why.NETWORK):
+    if verdict.why in (Why.TENANT, Why.NETWORK, Why.UNDECIDED):
         return Section.NETWORKS.id(to.network)
     return "" if verdict.reaches else Section.INTERFACES.id(end.end)
 
 
-def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
+def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
     end = source if verdict.at_source else to
@@ -84,5 +86,6 @@ def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint
         Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
         Why.CUT: "no links connect the two endpoints",
         Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
+        Why.UNDECIDED: "the packet arrives only if an outside system sends it back in",
     }
     return sentences[verdict.why]

@@ -1,0 +1,210 @@
+"""Group the endpoints that the topology treats alike, and predict once for each pair of groups."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from functools import cached_property, lru_cache
+from itertools import product
+from typing import Final
+
+from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS, single_addresses
+from vswitchctl.diagnostics.verification.assertions.attachments import list_attachments
+from vswitchctl.diagnostics.verification.assertions.connections import End
+from vswitchctl.diagnostics.verification.assertions.filters import Remote
+from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.routers import Entrance, router_models
+from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE, services
+from vswitchctl.diagnostics.verification.assertions.work import Work
+from vswitchctl.diagnostics.verification.predictions import Endpoint, Pair
+from vswitchctl.diagnostics.verification.reasons import Verdict
+from vswitchctl.errors import NotFound
+from vswitchctl.model.document.nat import Range
+from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.dhcp import link_local_address
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, Traffic, list_traffic_classes
+from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
+from vswitchctl.topology.similar_names import suggest_name
+
+_REPLIES: Final = EVERY_SERVICE - Ranges.union(
+    services(name) - services(name, [SOURCE_PORT]) for name in PROTOCOLS_WITH_PORTS
+)
+"""The replies to the test packets, all of which have the same source port."""
+
+
+class Expectations:
+    """What the topology says about each kind of traffic between its endpoints, computed on demand."""
+
+    def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
+        self.topology = topology
+        self.traffic = list_traffic_classes(topology) if traffic is None else tuple(traffic)
+        work = Work()
+        work.lift_limit()
+        self.site = Site(topology, work, replies=_REPLIES)
+        self.endpoints: Mapping[str, Endpoint] = {one.end: one for one in _list_endpoints(self.site)}
+        self.pair = lru_cache(1)(lambda a, b: Pair(self.site, self.endpoints[a], self.endpoints[b]))
+        self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
+
+    @cached_property
+    def classes(self) -> tuple[list[Endpoint], ...]:
+        """Return the groups of endpoints that have the same verdicts, in the order of the file."""
+        outer = _outer_addresses(self.topology, self.endpoints.values())
+        known = [one.station.addresses | one.link_local for one in self.endpoints.values()]
+        known += (addresses for found in outer.values() for addresses, _ in found)
+        signs = self._sign_addresses(Ranges.union(known))
+
+        def sign(addresses: Ranges) -> frozenset[Hashable]:
+            return frozenset(signs[address] for span in addresses.pairs() for address in range(*span))
+
+        members = defaultdict[Hashable, list[Endpoint]](list)
+        for one in self.endpoints.values():
+            party, routes, _ = one.sender
+            own = sign(one.primary), sign(one.station.addresses - one.primary), sign(one.link_local)
+            nat = frozenset((sign(addresses), use) for addresses, use in outer[one.end])
+            members[one.station.port, one.station.acls, party.identity, routes, own, nat].append(one)
+        return tuple(members.values())
+
+    def _sign_addresses(self, addresses: Ranges) -> Mapping[int, tuple[int, ...]]:
+        """Give the same value to the addresses that all rules and routes treat alike."""
+        sets = {
+            *VERSIONS.values(),
+            *(some for router in router_models(self.topology) for some in router.table.values()),
+        }
+        for routes in {one.sender.routes for one in self.endpoints.values()}:
+            sets.update((routes.on_link, routes.by_gateway, routes.by_others))
+        for rules in {
+            end.party.filter for one in self.endpoints.values() for end in (one.sender, one.receiver)
+        }:
+            pieces = sorted(rules.split(Remote(addresses)), key=lambda piece: piece.addresses.size)
+            sets.update(piece.addresses for piece in pieces[:-1])  # The others imply the largest piece.
+        signs = defaultdict[int, tuple[int, ...]](tuple)
+        for number, some in enumerate(sets):
+            for span in (some & addresses).pairs():
+                for address in range(*span):
+                    signs[address] += (number,)
+        return signs
+
+    @cached_property
+    def class_of(self) -> Mapping[str, int]:
+        return {one.end: number for number, members in enumerate(self.classes) for one in members}
+
+    def verdicts(self, source: str, to: str) -> tuple[Verdict, ...]:
+        """Return a verdict for each kind of traffic. Raise KeyError for an unknown endpoint."""
+        key = self.class_of[source], self.class_of[to]
+        if key not in self._verdicts:
+            pair = self.pair(source, to)
+            self._verdicts[key] = tuple(pair.predict(kind).verdict for kind in self.traffic)
+        return self._verdicts[key]
+
+    def of_classes(self, source: int, to: int) -> tuple[Verdict, ...] | None:
+        """Return the verdicts between two groups, or None if all their endpoints belong to one node."""
+        pair = next(self.pairs_of(source, to), None)
+        return None if pair is None else self.verdicts(*pair)
+
+    def pairs_of(self, source: int, to: int) -> Iterator[tuple[str, str]]:
+        """Yield the pairs of two groups, except those within a node, whose traffic reaches no switch."""
+        return ((a.end, b.end) for a in self.classes[source] for b in self.classes[to] if a.node != b.node)
+
+    def count(self, source: int, to: int) -> int:
+        nodes = Counter(one.node for one in self.classes[source])
+        return sum(len(self.classes[source]) - nodes[one.node] for one in self.classes[to])
+
+    def pairs(self) -> Iterator[tuple[str, str]]:
+        return ((a.end, b.end) for a, b in product(self.endpoints.values(), repeat=2) if a.node != b.node)
+
+    def by_gateway(self, source: str, to: str, version: int) -> bool:
+        """Check whether the source uses its network's gateway as the next hop to the destination."""
+        return bool(
+            self.endpoints[source].sender.routes.by_gateway & self.endpoints[to].primary & VERSIONS[version]
+        )
+
+
+def _list_endpoints(site: Site) -> Iterator[Endpoint]:
+    topology = site.topology
+    attachments = list_attachments(topology)
+    attached = wires(topology).attached
+    for station in site.stations:
+        if station.is_stand_in or station.port.is_uplink or station.bypasses:
+            continue
+        network = station.port.network
+        primary, routes = attachments[station.name]
+        party = site.party_of([station], "out", EVERY_ADDRESS)
+        inbound = site.policy.filter(station.acls, "in")
+        yield Endpoint(
+            station.name,
+            station.node,
+            network,
+            topology.networks[network].tenant,
+            attached.get(network, {}).get(station.name, ""),
+            station,
+            primary,
+            single_addresses([link_local_address(topology.endpoint_mac(station.name))]),
+            End(party, routes, inbound),
+            End(party._replace(filter=inbound), routes, party.filter),
+        )
+
+
+def _outer_addresses(
+    topology: Topology, endpoints: Iterable[Endpoint]
+) -> Mapping[str, list[tuple[Ranges, Hashable]]]:
+    """Return the NAT addresses of each endpoint, each with what else the model knows about its use."""
+    pools: dict[str, Ranges] = {}
+    entrances = defaultdict[tuple[str, int], list[Entrance]](list)
+    for router in router_models(topology):
+        pools |= dict.fromkeys(router.networks, router.pool)
+        for network, entrance in product(router.networks, router.entrances):
+            if entrance.target:
+                entrances[network, entrance.target.edges[0]].append(entrance)
+    found = defaultdict[str, list[tuple[Ranges, Hashable]]](list)
+    for one in endpoints:
+        pool = pools.get(one.network, NOTHING)
+        for span in (one.station.addresses & VERSIONS[4]).pairs():
+            for address in range(*span):
+                if pool:
+                    paired = Range(pool.edges[0], pool.edges[1] - 1).paired_address(address)
+                    found[one.end].append((Ranges.one(paired), address in one.primary))
+                for entrance in entrances.get((one.network, address), ()):
+                    use = entrance.services, entrance.port, entrance.is_on_host, address in one.primary
+                    found[one.end].append((entrance.addresses, use))
+    return found
+
+
+def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
+    """Return the endpoints that match a name, or raise NotFound if there are none.
+
+    The name can refer to an endpoint, a node, a network, a tenant or a VM (`NETWORK/DOMAIN`).
+    """
+    ends = implied.endpoints
+    if text is None:
+        return list(ends)
+    if parse_reference(text) is not None:
+        vm_endpoints = [end for end in named_ends(implied.topology, text) if end in ends]
+        if vm_endpoints:
+            return vm_endpoints
+        raise NotFound(
+            f"'{text}' matches no VM in topology '{implied.topology.name}'",
+            "to list the VMs, run: vswitchctl vm list",
+        )
+    matches = [end for end, endpoint in ends.items() if text in (end, endpoint.node)]
+    matches = matches or [end for end, endpoint in ends.items() if endpoint.network == text]
+    matches = matches or [end for end, endpoint in ends.items() if endpoint.tenant == text]
+    if not matches:
+        names = sorted(
+            {
+                word
+                for end, endpoint in ends.items()
+                for word in (end, endpoint.node, endpoint.network, endpoint.tenant)
+            }
+        )
+        raise NotFound(
+            (
+                f"the name '{text}' matches no endpoints in topology '{implied.topology.name}'. Use the "
+                "name of an endpoint, a node, a network or a tenant"
+            ),
+            suggest_name(text, names, "use one of these names:")
+            or "to list the endpoints and their links, run: vswitchctl show links",
+        )
+    return matches
