@@ -1,4 +1,4 @@
-"""Generate a topology with up to three routers, and change one of its keys at a time.
+"""Generate a topology with up to three routers of different tenants, and change one of its keys at a time.
 
 Every prefix and every port range has an edge between two of the addresses or ports that `packets` tries.
 """
@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import copy
 import json
+import re
 from collections.abc import Iterator
 from random import Random
 from typing import Any, NamedTuple
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.notes import policy_notes
 
 Document = dict[str, Any]
 
@@ -70,6 +72,7 @@ class Generator:
         self._outer: dict[str, Outer] = {}
         self.document: Document = {
             "name": "random",
+            "tenants": ["site", "t1", "t2", "t3"],
             "networks": {},
             "routers": {},
             "nodes": {"br0": {"kind": "bridge"}, "br1": {"kind": "bridge"}},
@@ -79,7 +82,7 @@ class Generator:
         for number in range(1, self._random.choice((1, 2, 2, 3, 3)) + 1):
             self._add_router(number)
         if self._random.random() < 0.5:
-            self.document["networks"]["lan"] = {"subnets": ["192.168.7.0/24"]}
+            self.document["networks"]["lan"] = {"tenant": "site", "subnets": ["192.168.7.0/24"]}
             self._add_uplink("lan")
             self._add_endpoint("nas", "lan", ["192.168.7.11/24"], "br1")
         for edit in ("floating", "floating", "forward", *["add_rule"] * 6):
@@ -97,6 +100,15 @@ class Generator:
             edit = ""
         raise AssertionError(f"no change is valid: {load_text(json.dumps(self.document)).findings}")
 
+    def delete_rules_without_effect(self) -> int:
+        """Follow the notes of `validate` one at a time, and return the number of deleted rules."""
+        for finding in policy_notes(load_text(json.dumps(self.document))):
+            found = re.search(r"rule (\d+) of ACL '(.+?)' \(.*?\) has no effect", finding.message)
+            if found:
+                del self.document["acls"][found[2]][int(found[1]) - 1]
+                return 1 + self.delete_rules_without_effect()
+        return 0
+
     def _add_router(self, number: int) -> None:
         name = f"r{number}"
         outer = self._random.choice((WANS[0], WANS[0], WANS[1], THROUGH_HOST, THROUGH_HOST, THROUGH_HOST))
@@ -105,7 +117,13 @@ class Generator:
         if self._random.random() < 0.5:
             is_unique_local = outer is THROUGH_HOST and self._random.random() < 0.4
             prefixes[f"{'fd00' if is_unique_local else outer.ipv6}:{number}::"] = 64
-        router: Document = {"networks": [], "routes": [], "floating": {}, "forwards": []}
+        router: Document = {
+            "tenant": f"t{number}",
+            "networks": [],
+            "routes": [],
+            "floating": {},
+            "forwards": [],
+        }
         self.document["routers"][name] = router
         self._add_network(router, f"net{number}", prefixes, (11, 12))
         if self._random.random() < 0.3:
@@ -115,6 +133,7 @@ class Generator:
             router["bridge"] = "br0"
             return
         self.document["networks"][outer.name] = {
+            "tenant": "site",
             "subnets": [f"{outer.ipv4}.0/24", f"{outer.ipv6}::/64"],
             "gateway": [f"{outer.ipv4}.2", f"{outer.ipv6}::2"],
         }
@@ -130,6 +149,7 @@ class Generator:
     ) -> None:
         router["networks"].append(name)
         self.document["networks"][name] = {
+            "tenant": router["tenant"],
             "subnets": [f"{prefix}0/{length}" for prefix, length in prefixes.items()],
             "gateway": [f"{prefix}1" for prefix in prefixes],
         }
@@ -144,6 +164,7 @@ class Generator:
     def _add_endpoint(self, name: str, network: str, addresses: list[str], bridge: str) -> None:
         self.document["nodes"][name] = {
             "kind": "namespace",
+            "tenant": self.document["networks"][network]["tenant"],
             "bridge": bridge,
             "interfaces": {"eth0": {"network": network, "ip": addresses, "acls": []}},
         }
@@ -174,7 +195,7 @@ class Generator:
             rule["protocol"] = self._random.choice(("tcp", "udp", *[self.protocol] * 8))
             rule["ports"] = [self._random.choice(PORT_RANGES)]
         name, interface = self._choose_interface()
-        peers = (None, None, {"network": interface["network"]}, {"interface": f"{name}:eth0"})
+        peers = (None, None, "outside", {"network": interface["network"]}, {"interface": f"{name}:eth0"})
         if peer := self._random.choice((*peers, *self._random.sample(_PREFIXES, 4))):
             rule["from" if direction == "in" else "to"] = peer
         if self._random.random() < 0.1:
