@@ -36,7 +36,7 @@ _REPLIES: Final = EVERY_SERVICE - Ranges.union(
 
 
 class Expectations:
-    """What the topology says about each kind of traffic between its endpoints, computed on demand."""
+    """The verdicts on each kind of traffic between the endpoints of a topology, computed on demand."""
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
         self.topology = topology

@@ -160,7 +160,7 @@ class Pair:
         return is_linked(self._site, self._a.sender, self._b.receiver, way)
 
     def predict(self, kind: Traffic) -> Prediction:
-        """Prefer a packet that arrives, and then one that may arrive."""
+        """Prefer a packet that arrives, and then a packet that may arrive."""
         if not kind.version:
             return Prediction(self._judge_frame())
         key = kind.way, kind.version
@@ -174,9 +174,8 @@ class Pair:
         if kind.way or not source or not target:
             return Prediction(Verdict(False, Why.ADDRESS))
         routers = router_of(self._site.topology)
-        is_inside = routers.get(self._a.network, self._a.network) == routers.get(
-            self._b.network, self._b.network
-        )
+        router = routers.get(self._a.network)
+        is_inside = self._a.network == self._b.network or (router and router == routers.get(self._b.network))
         if is_inside or (kind.version == 4 and self._site.ways.leaves_into(self._a.network, self._b.network)):
             return Prediction(self._explain(Way(source, target, NOTHING), exists=False))
         return Prediction(self._apart)
@@ -188,11 +187,9 @@ class Pair:
             return Verdict(False, Why.CUT)
         if self._a.sender.party.filter.entries:
             return Verdict(False, Why.NO_RULE, at_source=True)
-        return (
-            Verdict(False, Why.NO_RULE)
-            if self._b.receiver.party.filter.entries
-            else Verdict(True, Why.REACHES)
-        )
+        if self._b.receiver.party.filter.entries:
+            return Verdict(False, Why.NO_RULE)
+        return Verdict(True, Why.REACHES)
 
     def _list_courses(self, addressing: Addressing, version: int) -> Iterator[_Course]:
         a = self._a
@@ -208,9 +205,8 @@ class Pair:
                 yield from self._with_other_addresses(way) if self.is_linked(way) else ()
             elif not way.entity:
                 local = way._replace(sources=a.link_local, destinations=b.link_local)
-                yield _Course(
-                    self._site, a, b, local, None if self.is_linked(way) else Verdict(False, Why.CUT)
-                )
+                failure = None if self.is_linked(way) else Verdict(False, Why.CUT)
+                yield _Course(self._site, a, b, local, failure)
 
     def _from_primary(self, way: Way) -> Iterator[_Course]:
         a = self._a
@@ -230,7 +226,7 @@ class Pair:
         """Yield a course for each further source and destination that the rules tell apart."""
         a = self._a
         b = self._b
-        # What the rules make of an address that a joining VM could get depends on the VMs that exist.
+        # The verdict on an address that a joining VM could get depends on the VMs that exist.
         usable = USABLE_SOURCES - Ranges.union(joining_addresses(self._site.topology).values())
         sources = way.sources & (a.station.addresses | usable)
         targets = way.destinations & b.station.addresses

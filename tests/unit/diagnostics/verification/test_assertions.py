@@ -399,3 +399,23 @@ def test_routed_packets_of_an_exempt_protocol_count(keys):
 def test_a_claim_that_the_file_cannot_settle_is_undecided(kind, keys, words):
     (error,) = asserting(kind, keys, with_router("through_host: true"))
     assert "cannot be decided" in error and words in error
+
+
+CLAIMING = """\
+name: claiming
+networks:
+  db: {subnets: 10.2.0.0/24, libvirt: true}
+acls:
+  client: [{direction: out, action: allow, to: {interface: db/vm2}, protocol: tcp, ports: 22}]
+nodes:
+  br0: {kind: bridge}
+  d1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: db, ip: 10.2.0.8/24, acls: client}}}
+  d2: {kind: namespace, bridge: br0, interfaces: {eth0: {network: db, ip: 10.2.0.9/24, port_security: false}}}
+expect:
+  never: {from: {interface: "d1:eth0"}, to: {interface: "d2:eth0"}, protocol: tcp, ports: 22}
+"""
+
+
+def test_an_interface_without_port_security_can_claim_the_address_of_a_vm():
+    assert "d1:eth0 reaches d2:eth0" in errors_in(CLAIMING)[0]
+    assert errors_in(CLAIMING.replace(", port_security: false", "")) == []

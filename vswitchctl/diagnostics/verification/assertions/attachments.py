@@ -140,7 +140,7 @@ def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
             yield subnets([to]), parse_address(hop)
     for route in node.routes:
         via = parse_address(route.via)
-        # If several interfaces lead to the next hop, the kernel uses the one that was configured first.
+        # If several interfaces lead to the next hop, the kernel uses the first interface.
         if next((name for name, other in node.interfaces.items() if via in subnets(other.ip)), "") == nic:
             yield subnets([route.to]), via
 

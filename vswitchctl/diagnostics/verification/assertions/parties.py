@@ -151,9 +151,10 @@ class Site:
         own = party.terminal.addresses
         routable = addresses - LINK_LOCAL
         further = routable & port.forged if is_sender else (routable - own) | (routable & port.accepted)
+        may_claim = port.has_any_mac and not port.is_uplink  # It can take the address of a joined VM.
         remotes = (
             Remote(routable & own, tuple(identity | bits for bits in macs), port.network),
-            Remote(further, tuple(macs), "" if is_sender else port.network),
+            Remote(further, tuple(macs), "" if is_sender or may_claim else port.network),
             Remote(addresses & LINK_LOCAL, tuple(network_bits | bits for bits in link_macs)),
         )
         return [remote for remote in remotes if remote.addresses]
