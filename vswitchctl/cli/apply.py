@@ -15,7 +15,15 @@ from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.document import plan_file
-from vswitchctl.cli.common.output import ask_yes_or_no, console, error_line, is_plain, print_json, print_text
+from vswitchctl.cli.common.output import (
+    ask_yes_or_no,
+    can_ask,
+    console,
+    error_line,
+    is_plain,
+    print_json,
+    print_text,
+)
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.cli.plan import VerboseOption, declared_part, flow_total, show_plan
 from vswitchctl.cli.undone_text import print_undone
@@ -124,7 +132,7 @@ def confirm(
     changes_hosts = bool(plan.changes or plan.flows)
     if yes or not (changes_hosts or declared_changes):
         return
-    if sys.stdin is None or not sys.stdin.isatty():
+    if not can_ask():
         loses_assertion = any(
             change.kind == "assertion" and change.action != "add" for change in declared_changes
         )

@@ -35,8 +35,14 @@ def _linked_nodes(topology: Topology) -> dict[str, str]:
     return linked
 
 
-def _is_same(old: object, new: object) -> bool:
-    return old is new or old == new
+def _keeps(old: Mapping[str, object], new: Mapping[str, object]) -> bool:
+    return old is new or old.items() <= new.items()
+
+
+def _only_adds(old: Topology, new: Topology) -> bool:
+    if not all(_keeps(getattr(old, key), getattr(new, key)) for key in ("nodes", "networks", "routers")):
+        return False
+    return old.links is new.links or {link.ends for link in old.links} <= {link.ends for link in new.links}
 
 
 def _loses_route(old: Namespace, new: Namespace) -> bool:
@@ -52,8 +58,8 @@ class Rewiring:
     def __init__(self, before: Stored, after: Stored | None) -> None:
         self.old = before.topology
         self.new = _NO_TOPOLOGY if after is None else after.topology
-        sections = ("nodes", "links", "networks", "routers")
-        self.is_unchanged = all(_is_same(getattr(self.old, key), getattr(self.new, key)) for key in sections)
+        self.is_unchanged = _only_adds(self.old, self.new)
+        """True if every existing node, link, network and router stays as it is."""
 
     @cached_property
     def interfaces(self) -> Mapping[str, Interface]:
@@ -76,6 +82,22 @@ class Rewiring:
             if isinstance(node, Vm):
                 nics.update({(node.domain, mac): f"{name}:{mac}" for mac in node.interfaces})
         return nics
+
+    @cached_property
+    def touched(self) -> list[str]:
+        """Return the interfaces whose node, link, host or network may differ, so that the rest is skipped."""
+        networks = {name for name, old in self.old.networks.items() if old != self.new.networks.get(name)}
+        touched = []
+        for end, interface in self.interfaces.items():
+            node = split_end(end).node
+            is_same = self.old.nodes[node] is self.new.nodes.get(node) and not self._changes_host(node)
+            if (
+                not is_same
+                or interface.network in networks
+                or self._old_links[end] != self._new_links.get(end)
+            ):
+                touched.append(end)
+        return touched
 
     def successor(self, end: str) -> str | None:
         """Return the interface through which the sockets of an interface continue, if there is one."""
@@ -111,7 +133,9 @@ class Rewiring:
         new = self.settings_after(end)
         if new is None:
             return True
-        if address not in addresses_of(self.interfaces[end]) - addresses_of(new):
+        if new is self.interfaces[end] or address not in addresses_of(self.interfaces[end]) - addresses_of(
+            new
+        ):
             return False
         return new.port_security or not isinstance(self.old.nodes[split_end(end).node], Vm)
 
@@ -119,7 +143,8 @@ class Rewiring:
     def renamed_networks(self) -> Mapping[str, str]:
         """Return the new name of each network that a new network with the same subnets replaces."""
         renamed = {}
-        for end, old in self.interfaces.items():
+        for end in self.touched:
+            old = self.interfaces[end]
             new = None if old.network in self.new.networks else self.settings_after(end)
             if new is None or new.network in self.old.networks:
                 continue
@@ -238,11 +263,12 @@ class Rewiring:
         """Return the interfaces that may lose connections because of the layout."""
         if self.is_unchanged:
             return frozenset()
-        ends = set[str]()
-        for end, interface in self.interfaces.items():
+        ends = {end for end, interface in self.interfaces.items() if interface.network in self.rerouted}
+        for end in self.touched:
+            interface = self.interfaces[end]
             loses_address = any(self.loses_address(end, address) for address in addresses_of(interface))
             is_moved = self.successor(end) is None or self.changes_network(end) or self._changes_bridge(end)
-            if loses_address or is_moved or interface.network in self.rerouted:
+            if loses_address or is_moved:
                 ends.add(end)
         return frozenset(ends)
 
@@ -261,7 +287,7 @@ class Rewiring:
                     message=f"recreates bridge '{name}' as '{new_name}', which pauses the traffic across it",
                 )
         groups = defaultdict[_Fate, list[str]](list)
-        for end in self.interfaces:
+        for end in self.touched:
             fate = self._fate(end)
             if fate is not None:
                 groups[fate].append(end)

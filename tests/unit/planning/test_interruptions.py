@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
+from tests.support.samples.changed_shop import SHOP, stored
 from vswitchctl.api.plan_all_hosts import _plan_from_reply
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.conntrack.plan import HOOKS
 from vswitchctl.model.views.interruptions import CutConnection, InterruptionView, describe_cut
 from vswitchctl.model.views.plan import PlanView
+from vswitchctl.planning.feature_hooks import HostChange
+from vswitchctl.planning.rewiring import Rewiring
 
 EMPTY = PlanView(topology="shop", generation=1, changes=())
 ROUTE = "from web1 to db1:5432"
@@ -52,3 +58,16 @@ def test_a_silent_or_older_host_is_named_if_the_change_can_cut(may_cut: bool) ->
     )
     named = [(entry.kind, entry.hosts) for entry in merged.interruptions]
     assert named == ([("unknown", ("hv2",)), ("unknown", ("hv3",))] if may_cut else [])
+
+
+def test_an_addition_puts_no_connection_at_risk() -> None:
+    before = stored(SHOP)
+    nodes = dict(before.topology.nodes)
+    del nodes["db1"]
+    links = tuple(link for link in before.topology.links if "db1:eth0" not in link.ends)
+    without_db = replace(before, topology=before.topology.model_copy(update={"nodes": nodes, "links": links}))
+    loop: Any = None
+    assert not HOOKS.may_cut(HostChange(without_db, before, loop))
+    assert HOOKS.may_cut(HostChange(before, without_db, loop))
+    (entry,) = Rewiring(before, without_db).interruptions()
+    assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))

@@ -40,7 +40,7 @@ class _Risks:
         self.changes_nat = False
         if after is None or self.rewiring.is_unchanged:
             return
-        for end in self.rewiring.interfaces:
+        for end in self.rewiring.touched:
             successor = self.rewiring.successor(end) or ""
             if successor in after.zones and not keeps_zone(before, after, end, successor):
                 self.forgetful.add(end)
