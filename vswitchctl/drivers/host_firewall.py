@@ -6,11 +6,14 @@ loaded. vswitchctl never changes these rules.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
+from vswitchctl.drivers.firewall_chains import VERSIONS_OF_FAMILY, Chain, find_dropping_chains
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, NFPROTO_IPV4, has_chain, has_table
 
 Firewall = Literal["ufw", "firewalld", "Docker"]
@@ -20,8 +23,29 @@ PROFILE: Final = "vswitchctl"
 
 RELOAD: Final = "firewall-cmd --reload"
 
+PORTS: Final = {"tcp": ("6641", "6643-6645", "16514", "49152-49215"), "udp": ("4789", "6081", "6644")}
+"""The ports of that profile."""
+
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 """This directory exists only while the module br_netfilter is loaded."""
+
+
+class Remedy(NamedTuple):
+    """The commands that open a firewall, and the sentences on how to keep and how to undo their rules."""
+
+    commands: Sequence[str]
+    notes: Sequence[str]
+
+    def describe(self, request: str) -> str:
+        """Return the text, which ends with the commands so that they are easy to copy."""
+        return " ".join((*self.notes, f"{request}: {'; '.join(self.commands)}"))
+
+
+class _Rule(NamedTuple):
+    """The packets to accept, in the words of nft and of iptables."""
+
+    nft: str
+    iptables: str
 
 
 def running_firewalls() -> list[Firewall]:
@@ -49,53 +73,145 @@ def filters_bridges(version: int) -> bool:
         return False
 
 
+def has_wide_policy() -> bool:
+    """Check whether firewalld applies the policy that release 0.9.0 recommended."""
+    with suppress(OSError):
+        return has_chain(NFPROTO_INET, "firewalld", f"filter_FWD_policy_{PROFILE}")
+    return False
+
+
 def describe_opening_ports(host: str = "", source: str = "") -> str:
-    """Return a sentence on how to open this host's firewall for another host, or '' without a firewall."""
+    """Return how to open this host's firewall for another host, or '' without a firewall."""
     firewalls = running_firewalls()
     address = source or "ADDRESS"
+    version = ip_address(source).version if source else 4
     if "ufw" in firewalls:
         name = "ufw"
-        command = f"ufw allow from {address} to any app {PROFILE}"
+        remedy = _ufw([f"ufw allow from {address} to any app {PROFILE}"])
     elif "firewalld" in firewalls:
-        family = f"ipv{ip_address(source).version if source else 4}"
-        rule = f"rule family={family} source address={address} service name={PROFILE} accept"
+        rule = f"rule family=ipv{version} source address={address} service name={PROFILE} accept"
         name = "firewalld"
-        command = f"firewall-cmd --permanent --add-rich-rule='{rule}' && {RELOAD}"
+        remedy = _firewalld([f"--add-rich-rule='{rule}'"], "--remove-rich-rule")
     else:
-        return ""
+        chains = _for_versions(find_dropping_chains("input").by_default, [version])
+        if not chains:
+            return ""
+        name = "iptables" if chains[0].is_of_iptables else "nftables"
+        remedy = _join(_accept_in(chain, _port_rules(address, version)) for chain in chains)
     subject = f"Host {host}" if host else "This host"
-    return f"{subject} runs {name}. To open its ports for {source or 'each other host'}, run there: {command}"
+    request = f"To open its ports for {source or 'each other host'}, run there"
+    return f"{subject} runs {name}. {remedy.describe(request)}"
 
 
-def bridge_commands(firewalls: list[Firewall], bridge: str, version: int) -> list[str]:
-    """Return the commands that let the packets inside a Linux bridge pass the firewalls."""
-    iptables = "iptables" if version == 4 else "ip6tables"
-    commands: dict[Firewall, str] = {
-        "ufw": f"ufw route allow in on {bridge} out on {bridge}",
-        "firewalld": f"firewall-cmd --permanent --zone=trusted --change-interface={bridge} && {RELOAD}",
-        "Docker": f"{iptables} -I DOCKER-USER -i {bridge} -o {bridge} -j ACCEPT",
+def _port_rules(address: str, version: int) -> list[_Rule]:
+    family = "ip" if version == 4 else "ip6"
+    return [
+        _Rule(
+            f"{family} saddr {address} {protocol} dport {{ {', '.join(ports)} }}",
+            f"-s {address} -p {protocol} -m multiport --dports {','.join(ports).replace('-', ':')}",
+        )
+        for protocol, ports in PORTS.items()
+    ]
+
+
+def bridge_remedy(firewalls: list[Firewall], bridge: str, versions: list[int]) -> Remedy:
+    """Return how to let the packets inside a Linux bridge pass the firewalls."""
+    zone = "v-" + re.sub("[^A-Za-z0-9_-]", "_", bridge)  # The name of a zone has at most 17 characters.
+    options = [
+        f"--new-zone={zone}",
+        f"--zone={zone} --add-forward",
+        f"--zone={zone} --change-interface={bridge}",
+    ]
+    known: dict[Firewall, Remedy] = {
+        "ufw": _ufw([f"ufw route allow in on {bridge} out on {bridge}"]),
+        "firewalld": _firewalld(options, f"--delete-zone={zone}"),
     }
-    if not firewalls:
-        return [f"{iptables} -I FORWARD -i {bridge} -o {bridge} -j ACCEPT"]
-    return [commands[name] for name in firewalls]
+    rule = _Rule(f'iifname "{bridge}" oifname "{bridge}"', f"-i {bridge} -o {bridge}")
+    return _forwarding_remedy(firewalls, known, [rule], versions, versions)
 
 
-def exit_commands(firewalls: list[Firewall], device: str, versions: list[int]) -> list[str]:
-    """Return the commands that let the host forward the packets from and to a router with `through_host`."""
-
-    def accept(chain: str) -> list[str]:
-        programs = ("iptables" if version == 4 else "ip6tables" for version in versions)
-        return [f"{program} -I {chain} -{side} {device} -j ACCEPT" for program in programs for side in "io"]
-
-    policy = "--set-target=ACCEPT", "--add-ingress-zone=ANY", "--add-egress-zone=trusted"
-    commands: dict[Firewall, list[str]] = {
-        "ufw": [f"ufw route allow {direction} on {device}" for direction in ("in", "out")],
-        "firewalld": [
-            f"firewall-cmd --permanent --zone=trusted --change-interface={device}",
-            f"firewall-cmd --permanent --new-policy={PROFILE}",
-            *(f"firewall-cmd --permanent --policy={PROFILE} {options}" for options in policy),
-            RELOAD,
-        ],
-        "Docker": accept("DOCKER-USER")[:2],
+def exit_remedy(firewalls: list[Firewall], device: str, versions: list[int]) -> Remedy:
+    """Return how to let the host forward the packets from and to a router with `through_host`."""
+    # A policy applies to whole zones (firewalld.policies(5)), so the device gets a zone of its own.
+    policy = f"{device}-in"
+    options = [
+        f"--new-zone={device}",
+        f"--zone={device} --set-target=ACCEPT",
+        f"--zone={device} --change-interface={device}",
+        f"--new-policy={policy}",
+        f"--policy={policy} --set-target=ACCEPT",
+        f"--policy={policy} --add-ingress-zone=ANY",
+        f"--policy={policy} --add-egress-zone={device}",
+    ]
+    known: dict[Firewall, Remedy] = {
+        "ufw": _ufw([f"ufw route allow {direction} on {device}" for direction in ("in", "out")]),
+        "firewalld": _firewalld(options, f"--delete-policy={policy} and then --delete-zone={device}"),
     }
-    return [command for name in firewalls for command in commands[name]] or accept("FORWARD")
+    rules = [_Rule(f'{side}ifname "{device}"', f"-{side} {device}") for side in "io"]
+    return _forwarding_remedy(firewalls, known, rules, versions, [4])
+
+
+def _forwarding_remedy(
+    firewalls: list[Firewall],
+    known: dict[Firewall, Remedy],
+    rules: list[_Rule],
+    versions: list[int],
+    docker_versions: list[int],
+) -> Remedy:
+    """Return the remedy for the named firewalls and for all other chains that drop forwarded packets."""
+    remedies = [known[name] for name in firewalls if name in known]
+    if "Docker" in firewalls:
+        remedies += [_iptables("DOCKER-USER", version, rules) for version in docker_versions]
+    dropping = find_dropping_chains("forward")
+    chains = _for_versions(dropping.by_default, versions)
+    if "ufw" in firewalls or "Docker" in firewalls:
+        chains = [chain for chain in chains if not chain.is_of_iptables]
+    if not remedies and not chains:
+        chains = _for_versions(dropping.selectively, versions)
+    remedies += [_accept_in(chain, rules) for chain in chains]
+    # The rules of iptables-legacy are not visible.
+    return _join(remedies or [_iptables("FORWARD", version, rules) for version in versions])
+
+
+def _for_versions(chains: list[Chain], versions: list[int]) -> list[Chain]:
+    return [chain for chain in chains if set(versions).intersection(VERSIONS_OF_FAMILY[chain.family])]
+
+
+def _join(remedies: Iterable[Remedy]) -> Remedy:
+    commands: list[str] = []
+    notes: list[str] = []
+    for remedy in remedies:
+        commands += remedy.commands
+        notes += remedy.notes
+    return Remedy(commands, list(dict.fromkeys(notes)))
+
+
+def _ufw(commands: list[str]) -> Remedy:
+    return Remedy(commands, ["The rules of ufw are permanent. To undo one, put 'delete' before 'allow'."])
+
+
+def _firewalld(options: list[str], undo: str) -> Remedy:
+    commands = [f"firewall-cmd --permanent {option}" for option in options]
+    return Remedy([*commands, RELOAD], [f"The change to firewalld is permanent. To undo it, use {undo}."])
+
+
+def _iptables(chain: str, version: int, rules: list[_Rule]) -> Remedy:
+    program = "iptables" if version == 4 else "ip6tables"
+    note = (
+        "To keep the rules after a reboot, add the commands to your boot scripts. To undo them, repeat the "
+        "commands with -D instead of -I."
+    )
+    return Remedy([f"{program} -I {chain} {rule.iptables} -j ACCEPT" for rule in rules], [note])
+
+
+def _accept_in(chain: Chain, rules: list[_Rule]) -> Remedy:
+    """Return the remedy for one chain, because an `accept` in any other table would not help."""
+    if chain.is_of_iptables:
+        return _iptables(chain.name, VERSIONS_OF_FAMILY[chain.family][0], rules)
+    lines = [f"{rule.nft} accept" for rule in rules]
+    quoted = " and ".join(f"'{line}'" for line in lines)
+    note = (
+        f"To keep the change after a reboot, begin the chain '{chain}' in /etc/nftables.conf with {quoted}. "
+        "To undo it, reload that file without them."
+    )
+    return Remedy([f"nft 'insert rule {chain} {line}'" for line in lines], [note])

@@ -5,6 +5,7 @@ The module uses sysfs instead of netlink, so that CLI commands start quickly.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 from vswitchctl.model.state.host_device import host_port
@@ -16,8 +17,19 @@ def moved_devices() -> list[str]:
 
     The function reads sysfs, so it works while the daemon is not running.
     """
-    devices = Path("/sys/class/net")
-    aliases = {path.parent.name: path.read_text() for path in devices.glob("*/ifalias")}
-    return [
-        name for name in sorted(aliases) if parse_alias(aliases.get(host_port(name), "").strip()) is not None
-    ]
+    is_owned = _read_ownership()
+    return [name for name in sorted(is_owned) if is_owned.get(host_port(name))]
+
+
+def topology_devices() -> set[str]:
+    """Return the devices that vswitchctl has created, except for those that stand in for a shared NIC."""
+    is_owned = _read_ownership()
+    return {name for name in is_owned if is_owned[name]} - set(map(host_port, is_owned))
+
+
+def _read_ownership() -> dict[str, bool]:
+    is_owned = {}
+    for path in Path("/sys/class/net").glob("*/ifalias"):
+        with suppress(OSError):  # The device has just been deleted.
+            is_owned[path.parent.name] = parse_alias(path.read_text(errors="replace").strip()) is not None
+    return is_owned

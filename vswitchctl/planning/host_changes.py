@@ -49,7 +49,8 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
         confirm = "Apply with --confirm 60, so that the change is rolled back if you lose access to the host"
         rename = (
             f"After the change, use the port name '{port}' instead of the device name '{device}' in this "
-            "host's network configuration and DHCP client, and use both names in its firewall. If the host "
+            "host's network configuration and DHCP client, and use both names in its firewall. With netplan, "
+            f"leave 'match' and 'set-name' under '{device}', and move the other keys. If the host "
             f"uses systemd-resolved, the DNS servers of '{device}' stop working until you configure them for "
             f"'{port}'"
         )

@@ -137,5 +137,9 @@ def host_settings():
         "routes": [
             json.loads(run("ip", "-j", version, "route", "show", "dev", "eth0")) for version in ("-4", "-6")
         ],
+        "rules": [run("ip", version, "rule") for version in ("-4", "-6")],
+        "own routes": [
+            run("ip", one, "route", "show", "table", "all", "proto", "119") for one in ("-4", "-6")
+        ],
         "proxies": run("ip", "neighbour", "show", "proxy"),
     }

@@ -7,6 +7,7 @@ from configparser import ConfigParser
 from xml.etree import ElementTree
 
 from tests.support.paths import ROOT
+from vswitchctl.drivers.host_firewall import PORTS
 
 PROFILES = ROOT / "vswitchctl/firewall"
 
@@ -34,4 +35,5 @@ def test_the_profiles_have_the_ports_of_the_manual():
     )
     documented = set().union(*(expand(protocol, text) for protocol, text in rows))
     assert ports_of_ufw("vswitchctl") == ports_of_firewalld("vswitchctl") == documented
+    assert set().union(*(expand(name, text) for name in PORTS for text in PORTS[name])) == documented
     assert ports_of_ufw("vswitchctl-api") == ports_of_firewalld("vswitchctl-api") == {("tcp", 8443)}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.drivers.forwarding import routes, sysctls, table
+from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls, table, witness
 
 
 def stop_forwarding() -> None:
@@ -11,4 +11,6 @@ def stop_forwarding() -> None:
     sysctls.set_ipv6_forwarding(False, ())
     routes.set_proxies(frozenset())
     routes.set_routes(frozenset())
+    routing_rules.set_own_rules(frozenset())
     table.delete_table()
+    witness.delete_witnesses()

@@ -8,14 +8,17 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Iterator, Mapping, Set
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Set
 from contextlib import closing
+from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 
-from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.forwarding import sysctls
+from vswitchctl.drivers.netlink.channel import EVENTS, Channel
 from vswitchctl.drivers.netlink.message import (
     HEADER,
     NLA_F_NESTED,
@@ -39,11 +42,18 @@ RTMSG = struct.Struct("=8BI")
 NEXT_HOP = struct.Struct("=HBBi")
 NDMSG = struct.Struct("=BxxxiHBB")
 RTA_DST = 1
+RTA_SRC = 2
+RTA_IIF = 3
 RTA_OIF = 4
 RTA_GATEWAY = 5
 RTA_PREFSRC = 7
 RTA_METRICS = 8
 RTA_MULTIPATH = 9
+RTA_TABLE = 15
+RTM_F_CLONED = 0x200
+RTM_F_LOOKUP_TABLE = 0x1000
+RTPROT_KERNEL = 2
+RT_TABLE_LOCAL = 255
 RTAX_LOCK = 1
 RTAX_MTU = 2
 NDA_DST = 1
@@ -55,11 +65,43 @@ FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 _U32: Final = struct.Struct("=I")
 
 
+class Sender(NamedTuple):
+    """The source address of a forwarded packet, and the device on which it arrives."""
+
+    address: Address
+    device: str
+
+
 class WayOut(NamedTuple):
-    """The devices through which the host sends to the internet, and its addresses there."""
+    """The devices through which the host sends a packet, and its addresses there.
+
+    `sources` has the addresses that the host prefers on these devices, and `table` is the routing table.
+    """
 
     devices: frozenset[str] = frozenset()
     addresses: frozenset[Address] = frozenset()
+    sources: frozenset[Address] = frozenset()
+    table: int = 0
+
+    def joined(self, other: WayOut) -> WayOut:
+        devices = self.devices | other.devices
+        return WayOut(devices, self.addresses | other.addresses, self.sources | other.sources)
+
+
+class ListedRoute(NamedTuple):
+    """A route of any program. It has no devices if it drops the packets or ends the search in its table."""
+
+    to: IPv4Network | IPv6Network
+    devices: frozenset[str]
+    table: int
+    is_of_address: bool
+
+    def overlaps(self, prefix: IPv4Network | IPv6Network) -> bool:
+        return self.to.version == prefix.version and self.to.overlaps(prefix)
+
+    def __str__(self) -> str:
+        table = "" if self.table == RT_TABLE_MAIN else f" in table {self.table}"
+        return f"to {self.to} through {' and '.join(sorted(self.devices))}{table}"
 
 
 class Route(NamedTuple):
@@ -71,33 +113,132 @@ class Route(NamedTuple):
     mtu: int = 0
 
 
-def find_way_out(destination: Address) -> WayOut:
-    """Return where the host would send a packet for an address, following its routing rules too."""
-    header = RTMSG.pack(FAMILIES[destination.version], destination.max_prefixlen, *bytes(6), RTM_F_FIB_MATCH)
-    with closing(Channel(0)) as channel:
-        try:
-            body = channel.ask(request(rtnl.RTM_GETROUTE, 0, header + attribute(RTA_DST, destination.packed)))
-        except OSError as error:
-            if error.errno in _NO_ROUTE:
-                return WayOut()
-            raise
+class RouteLookup:
+    """Asks the kernel for routes. It reads the host's addresses only once, so use it for a moment only."""
+
+    def __init__(self) -> None:
+        self._channel = Channel(0)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._channel.close()
+
+    @cached_property
+    def addresses(self) -> dict[int, set[Address]]:
+        """Return the global addresses of each device, by its ifindex."""
+        found = defaultdict[int, set[Address]](set)
+        for address in map(parse_address, self._channel.dump(rtnl.RTM_GETADDR)):
+            if address.scope == RT_SCOPE_UNIVERSE:
+                found[address.index].add(ip_address(strip_prefix_length(address.text)))
+        return found
+
+    def way(self, destination: Address, sender: Sender | None = None) -> WayOut:
+        """Return where the host forwards a packet, or where it sends its own, following its routing rules."""
+        flags = RTM_F_FIB_MATCH | (RTM_F_LOOKUP_TABLE if destination.version == 4 else 0)
+        body = self._ask(destination, flags, self._origin(sender))
+        if not body:
+            return WayOut()
         fields = attributes(body, RTMSG.size)
         indexes = set(_device_indexes(fields)) if RTMSG.unpack_from(body)[7] == RTN_UNICAST else set()
-        addresses = {
-            ip_address(strip_prefix_length(address.text))
-            for address in map(parse_address, channel.dump(rtnl.RTM_GETADDR))
-            if address.index in indexes and address.scope == RT_SCOPE_UNIVERSE
-        }
-    if RTA_PREFSRC in fields:
-        addresses.add(ip_address(fields[RTA_PREFSRC]))
-    return WayOut(
-        frozenset(map(socket.if_indextoname, indexes)),
-        frozenset(address for address in addresses if address.version == destination.version),
-    )
+        addresses = set(_preferred_source(body))
+        sources = set[Address]()
+        for index in indexes:
+            addresses |= self.addresses[index]
+            own_route = self._ask(destination, 0, attribute(RTA_OIF, _U32.pack(index)))
+            sources.update(_preferred_source(own_route))
+        return WayOut(
+            frozenset(map(socket.if_indextoname, indexes)),
+            frozenset(address for address in addresses if address.version == destination.version),
+            frozenset(sources),
+            _U32.unpack(fields[RTA_TABLE])[0],
+        )
+
+    def _origin(self, sender: Sender | None) -> bytes:
+        """Return the attributes of a forwarded packet, or none while its device cannot forward."""
+        if sender is None or not sender.device:
+            return b""
+        if sender.address.version == 4 and not sysctls.read(4, sender.device):
+            return b""
+        try:
+            index = self._channel.index(sender.device)
+        except OSError:
+            return b""
+        return attribute(RTA_SRC, sender.address.packed) + attribute(RTA_IIF, _U32.pack(index))
+
+    def _ask(self, destination: Address, flags: int, selectors: bytes) -> bytes:
+        header = RTMSG.pack(FAMILIES[destination.version], destination.max_prefixlen, *bytes(6), flags)
+        body = header + attribute(RTA_DST, destination.packed) + selectors
+        try:
+            return self._channel.ask(request(rtnl.RTM_GETROUTE, 0, body))
+        except OSError as error:
+            if error.errno in _NO_ROUTE:
+                return b""
+            raise
 
 
-_NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL, errno.EOPNOTSUPP)
-"""The results for a missing, unreachable, prohibited or blackhole route, and for a kernel without IPv6."""
+_NO_ROUTE: Final = (
+    *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL),
+    *(errno.EXDEV, errno.ENODEV, errno.EOPNOTSUPP),
+)
+"""A route is missing or drops, the reverse path filter drops, a device is gone, or the kernel lacks IPv6."""
+
+
+def _preferred_source(route: bytes) -> list[Address]:
+    packed = attributes(route, RTMSG.size).get(RTA_PREFSRC) if route else None
+    return [ip_address(packed)] if packed else []
+
+
+def find_way_out(destination: Address) -> WayOut:
+    """Return where the host would send a packet of its own."""
+    with RouteLookup() as lookup:
+        return lookup.way(destination)
+
+
+def list_routes(prefixes: Collection[IPv4Network | IPv6Network]) -> list[ListedRoute]:
+    """Return the routes of all tables that overlap a prefix, except for local routes and vswitchctl's own."""
+    names = dict(socket.if_nameindex())
+    routes = []
+    with closing(Channel(0)) as channel:
+        for version in {prefix.version for prefix in prefixes}:
+            selector = RTMSG.pack(FAMILIES[version], *bytes(8))
+            for body in channel.stream(dump_request(rtnl.RTM_GETROUTE, selector), "routes"):
+                family, length, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(body)
+                is_cached = flags & RTM_F_CLONED
+                if family != FAMILIES[version] or not length or is_cached:
+                    continue
+                if table == RT_TABLE_LOCAL or protocol == PROTOCOL:
+                    continue
+                fields = attributes(body, RTMSG.size)
+                indexes = _device_indexes(fields) if kind == RTN_UNICAST else ()
+                route = ListedRoute(
+                    ip_network((fields[RTA_DST], length)),
+                    frozenset(names[index] for index in indexes if index in names),
+                    _U32.unpack(fields[RTA_TABLE])[0],
+                    protocol == RTPROT_KERNEL,
+                )
+                if any(map(route.overlaps, prefixes)):
+                    routes.append(route)
+    return routes
+
+
+class RoutingEvents:
+    """Notices each change of the devices, addresses, routes, routing rules and forwarding switches."""
+
+    def __init__(self) -> None:
+        # These are the groups for rules, device settings and next hops in enum rtnetlink_groups.
+        further = sum(1 << number - 1 for number in (8, 19, 24, 25, 32))
+        self._channel = Channel(EVENTS | further)
+
+    def have_arrived(self) -> bool:
+        """Check whether anything has changed since the last call."""
+        kinds = set[int]()
+        has_overflowed = self._channel.drain(lambda kind, _: kinds.add(kind))
+        return has_overflowed or bool(kinds)
+
+    def close(self) -> None:
+        self._channel.close()
 
 
 def _device_indexes(fields: Mapping[int, bytes]) -> Iterator[int]:
@@ -125,7 +266,7 @@ def set_routes(wanted: Set[Route]) -> dict[Route, OSError]:
 
 def _read_routes(channel: Channel, family: int) -> Iterator[Route]:
     selector = RTMSG.pack(family, 0, 0, 0, 0, PROTOCOL, 0, 0, 0)
-    for body in channel.dump_by(_dump_request(rtnl.RTM_GETROUTE, selector)):
+    for body in channel.dump_by(dump_request(rtnl.RTM_GETROUTE, selector)):
         found_family, length, _, _, table, protocol, *_ = RTMSG.unpack_from(body)
         fields = attributes(body, RTMSG.size)
         is_ours = (found_family, table, protocol) == (family, RT_TABLE_MAIN, PROTOCOL)
@@ -154,7 +295,7 @@ def _route_request(kind: int, flags: int, route: Route) -> bytes:
 def set_proxies(wanted: Set[tuple[int, Address]]) -> None:
     """Let the host reply to ARP and neighbour discovery for these addresses, each with an ifindex."""
     with closing(Channel(0)) as channel:
-        entries = channel.dump_by(_dump_request(rtnl.RTM_GETNEIGH, NDMSG.pack(0, 0, 0, NTF_PROXY, 0)))
+        entries = channel.dump_by(dump_request(rtnl.RTM_GETNEIGH, NDMSG.pack(0, 0, 0, NTF_PROXY, 0)))
         is_ours: dict[tuple[int, Address], bool] = {}
         for body in entries:
             fields = attributes(body, NDMSG.size)
@@ -177,5 +318,5 @@ def _proxy_request(kind: int, flags: int, index: int, address: Address) -> bytes
     )
 
 
-def _dump_request(kind: int, selector: bytes) -> bytes:
+def dump_request(kind: int, selector: bytes) -> bytes:
     return HEADER.pack(HEADER.size + len(selector), kind, NLM_F_REQUEST | NLM_F_DUMP, 0, 0) + selector

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import subprocess
 from contextlib import suppress
-from typing import Final
+from functools import cache
+from typing import Any, Final
 
 from vswitchctl.distribution import NFTABLES, install_remedy, locate_program
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, has_table, read_generation
@@ -36,6 +37,26 @@ def _nft(*arguments: str, script: str = "") -> str:
     if result.returncode:
         raise ApplyError(f"nft failed: {' '.join(result.stderr.splitlines()[:2])}")
     return result.stdout
+
+
+@cache
+def has_fib() -> bool:
+    """Check whether the kernel's nftables can look up routes, as that of every distribution can."""
+    try:
+        _nft(
+            "--check",
+            "-f",
+            "-",
+            script=f"table inet {NAME} {{ chain fib_test {{ fib saddr type local; }}; }}",
+        )
+    except ApplyError:
+        return False
+    return True
+
+
+def list_ruleset() -> list[dict[str, Any]]:
+    """Return the objects of all tables, without the elements of sets. Raises ApplyError."""
+    return list(json.loads(_nft("--json", "--terse", "list", "ruleset"))["nftables"])
 
 
 def table_exists() -> bool:

@@ -73,6 +73,7 @@ def _parse_interface(
     index = link["index"]
     kind = _kind(link)
     own_addresses = [address for address in addresses if address["index"] == index]
+    leases = [address for address in own_addresses if not address["flags"] & IFA_F_PERMANENT]
     return HostInterface(
         name=names[index],
         kind=kind,
@@ -90,7 +91,8 @@ def _parse_interface(
             if address["family"] == socket.AF_INET
         ),
         has_ipv6=any(address["family"] == socket.AF_INET6 for address in own_addresses),
-        leased=any(not address["flags"] & IFA_F_PERMANENT for address in own_addresses),
+        leased=bool(leases),
+        has_ipv4_lease=any(address["family"] == socket.AF_INET for address in leases),
     )
 
 

@@ -8,7 +8,7 @@ from ipaddress import ip_network
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import find_dropped_versions
-from vswitchctl.drivers.host_firewall import bridge_commands, filters_bridges, running_firewalls
+from vswitchctl.drivers.host_firewall import bridge_remedy, filters_bridges, running_firewalls
 from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner, VethEnd
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import FIREWALL, Blockage, Health, HealthView
@@ -74,10 +74,7 @@ def _probe(devices: NetlinkState, bridge: str, versions: list[int]) -> set[int]:
 def _describe_fault(host: str, bridge: str, owner: Owner, versions: list[int]) -> HealthView:
     firewalls = running_firewalls()
     names = f" ({' and '.join(firewalls)})" if firewalls else ""
-    commands = {
-        command: None for version in versions for command in bridge_commands(firewalls, bridge, version)
-    }
-    remedy = f"Run on host {host}: {' && '.join(commands)}"
+    remedy = bridge_remedy(firewalls, bridge, versions).describe(f"Run on host {host}")
     if versions == [6] and "firewalld" in firewalls:
         remedy = f"Set IPv6_rpfilter=no in /etc/firewalld/firewalld.conf. {remedy}"
     protocols = " and ".join(f"IPv{version}" for version in versions)

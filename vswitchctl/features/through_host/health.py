@@ -13,9 +13,11 @@ from typing import Final
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
-from vswitchctl.drivers.forwarding.routes import find_way_out
+from vswitchctl.drivers.forwarding.exit_routes import describe_misrouting, list_sources
+from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender
+from vswitchctl.drivers.forwarding.routing_rules import PRIORITY
 from vswitchctl.drivers.forwarding.table import read_counters, table_exists
-from vswitchctl.drivers.host_firewall import exit_commands, running_firewalls
+from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
 from vswitchctl.drivers.netlink.message import mac_bytes
 from vswitchctl.features.through_host.rules import inbound_counters, probe_counter
 from vswitchctl.frames import Station, tcp_segment
@@ -54,7 +56,13 @@ class ExitObserver:
     def _judge(self, found: Exit, network: str, host: str) -> HealthView:
         view = partial(HealthView, kind="exit", name=found.device)
         fault = partial(view, cause=f"exit:{host}:{found.device}")
-        routed = [transit for transit in found.transits if _has_default_route(transit)]
+        with RouteLookup() as lookup:
+            misrouted = _find_misrouted(lookup, found)
+            routed = [
+                transit
+                for transit in found.transits
+                if transit.router not in misrouted and _has_default_route(lookup, found, transit)
+            ]
         dropped, counters = _probe(found, routed)
         drops_inbound = self._drops_inbound(found.device, counters)
         lost = [transit for transit in found.transits if transit in dropped or transit not in routed]
@@ -64,13 +72,24 @@ class ExitObserver:
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
-            commands = exit_commands(
-                firewalls, found.device, [transit.subnet.version for transit in found.transits]
-            )
+            versions: list[int] = [transit.subnet.version for transit in found.transits]
             return fault(
                 health=health,
                 reason=f"the firewall of host {host}{names} drops {traffic} router {found.router}",
-                remedy=f"Run on host {host}: {'; '.join(commands)}",
+                remedy=exit_remedy(firewalls, found.device, versions).describe(f"Run on host {host}"),
+                blocks=blocks,
+            )
+        if misrouted:
+            return fault(
+                health=health,
+                reason=(
+                    f"router {found.router} does not reach the outside, because on host {host}, "
+                    f"{next(iter(misrouted.values()))}"
+                ),
+                remedy=(
+                    f"Check 'ip rule' on host {host}. The router's packets need a default route, and no rule "
+                    f"with a priority below {PRIORITY} may take its replies."
+                ),
                 blocks=blocks,
             )
         # Unique local addresses are also useful on a host without IPv6.
@@ -103,8 +122,24 @@ def _versions(transits: list[Transit]) -> str:
     return " and ".join(f"IPv{transit.subnet.version}" for transit in transits)
 
 
-def _has_default_route(transit: Transit) -> bool:
-    return bool(find_way_out(ip_address(INTERNET[transit.subnet.version])).devices)
+def _has_default_route(lookup: RouteLookup, found: Exit, transit: Transit) -> bool:
+    internet = ip_address(INTERNET[transit.subnet.version])
+    return bool(lookup.way(internet, Sender(transit.router, found.device)).devices)
+
+
+def _find_misrouted(lookup: RouteLookup, found: Exit) -> dict[Address, str]:
+    """Return the sources of a router that the host's routing rules cut off, each with the reason."""
+    misrouted = {}
+    for version, internet in INTERNET.items():
+        # Unique local addresses are also useful behind a VPN that blocks IPv6.
+        is_expected = version == 4 or any(prefix.version == 6 for prefix in found.public)
+        if not is_expected and not lookup.way(ip_address(internet)).devices:
+            continue
+        for source in list_sources(found, version):
+            reason = describe_misrouting(lookup, found, source, ip_address(internet))
+            if reason:
+                misrouted[source] = reason
+    return misrouted
 
 
 def _build_probe(found: Exit, transit: Transit) -> bytes:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
+from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 
 from vswitchctl.distribution import NFTABLES, install_remedy
+from vswitchctl.drivers.forwarding.exit_routes import find_default_way
 from vswitchctl.drivers.forwarding.listeners import find_listeners
-from vswitchctl.drivers.forwarding.routes import WayOut, find_way_out
+from vswitchctl.drivers.forwarding.routes import RouteLookup, WayOut
 from vswitchctl.drivers.forwarding.table import has_nft
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.placement import tunnel_ends
@@ -17,7 +18,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
-from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
+from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 
 
 def refuse_on_host(check: HostCheck) -> None:
@@ -47,11 +48,16 @@ def refuse_on_host(check: HostCheck) -> None:
                 )
 
 
+def _find_way(found: Exit, version: int) -> WayOut:
+    with RouteLookup() as lookup:
+        return find_default_way(lookup, found, version)
+
+
 def _refuse_used_ports(check: HostCheck, found: Exit, known: set[tuple[str, str]]) -> None:
     added = found._replace(ports=tuple(port for port in found.ports if port not in known))
     if not added.ports:
         return
-    addresses = find_way_out(ip_address(INTERNET[4])).addresses
+    addresses = _find_way(found, 4).addresses
     used = {(listener.protocol, listener.port) for listener in find_listeners(addresses)}
     used.update(("udp", end.port) for end in tunnel_ends(check.whole_topology))
     for protocol, port in sorted(used):
@@ -121,7 +127,7 @@ def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iter
 def warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
     for found in exits_on(plan.stored, plan.host):
         for version in (transit.subnet.version for transit in found.transits):
-            way = find_way_out(ip_address(INTERNET[version]))
+            way = _find_way(found, version)
             if not way.devices:
                 yield WarningView(
                     code="no-default-route",

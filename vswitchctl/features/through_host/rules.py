@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import reduce
 from ipaddress import collapse_addresses, ip_network
 from typing import Final
 
 from vswitchctl.drivers.forwarding.connections import Direction
 from vswitchctl.drivers.forwarding.listeners import Listener
-from vswitchctl.drivers.forwarding.routes import WayOut
+from vswitchctl.drivers.forwarding.routes import Address, WayOut
+from vswitchctl.drivers.forwarding.witness import WITNESSES
 from vswitchctl.drivers.netlink.message import EXIT
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.topology.queries.routing import AnyNetwork
@@ -32,21 +34,28 @@ def inbound_counters(device: str) -> tuple[str, str]:
     return f"{device}-arrived", f"{device}-passed"
 
 
+def join_ways(ways: Mapping[str, Mapping[int, WayOut]], version: int) -> WayOut:
+    """Return the ways out that any of the routers takes with an IP version."""
+    return reduce(WayOut.joined, (of_router[version] for of_router in ways.values()), WayOut())
+
+
 @dataclass(frozen=True)
 class Rules:
     """The input of the rules.
 
-    - `ways` has the devices and addresses through which each IP version leaves the host.
+    - `ways` has the devices and addresses through which each IP version leaves, by the router's device.
     - `restricted` has the devices on which IPv4 forwarding is on only for the routers.
     - `restricts_ipv6` is true if IPv6 forwarding is on only for them.
     - `kept` has the forwarded ports that stay with a program of the host.
+    - `has_fib` is true if the kernel can tell a stale copy of the rules by the missing witnesses.
     """
 
     exits: Sequence[Exit]
-    ways: Mapping[int, WayOut]
+    ways: Mapping[str, Mapping[int, WayOut]]
     restricted: Collection[str]
     restricts_ipv6: bool
     kept: Collection[Listener]
+    has_fib: bool
 
     def text(self) -> str:
         """Return the contents of the table."""
@@ -54,8 +63,9 @@ class Rules:
         for found in self.exits:
             counters += inbound_counters(found.device)
             counters += [probe_counter(found.device, version) for version in INTERNET]
-        outer = self.ways[4].devices
+        outer = join_ways(self.ways, 4).devices
         chains = {
+            "unless_stale": ("", self._unless_stale()),
             "input": ("filter hook input priority filter - 10", self._input()),
             "forward": ("filter hook forward priority filter - 10", self._forward()),
             "passed": (f"filter hook forward priority {AFTER_FIREWALLS}", self._passed()),
@@ -68,7 +78,7 @@ class Rules:
             "postrouting": ("nat hook postrouting priority srcnat", self._masquerade()),
         }
         lines = [f"counter {name} {{}}" for name in counters]
-        lines.append("set bridges { typeof iif . iif; flags dynamic; }")
+        lines.append("set bridges { type ifname . ifname; flags dynamic; }")
         for name, (hook, rules) in chains.items():
             lines.append(f"chain {name} {{")
             if hook:
@@ -76,6 +86,21 @@ class Rules:
             lines += rules
             lines.append("}")
         return "\n".join(lines)
+
+    def _unless_stale(self) -> Iterator[str]:
+        """Yield the chain that accepts the first packet of a connection if the table is a stale copy.
+
+        nftables can look up only the addresses of the packet, so it borrows the source for a moment.
+        """
+        if not self.has_fib:
+            return
+        for version, witness in WITNESSES.items():
+            source = f"{_FAMILIES[version]} saddr"
+            only = f"meta nfproto ipv{version}"
+            restore = f"{source} set ct original {source}"
+            yield f"{only} {source} set {witness.address}"
+            yield f"{only} fib saddr type {witness.kind} {restore} return"
+            yield f"{only} {restore} accept"
 
     def _input(self) -> Iterator[str]:
         yield f"{FROM_ROUTER} icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept"
@@ -86,24 +111,32 @@ class Rules:
         # NAT skips an invalid packet, which would then leave with its private source address.
         yield from _by_family("saddr", self._masqueraded(), f"{FROM_ROUTER} ct state invalid drop")
         for side in (FROM_ROUTER, TO_ROUTER):
+            # The way out may have a smaller MTU, and many servers never learn that.
+            yield f"{side} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
+        for side in (FROM_ROUTER, TO_ROUTER):
             yield f"{side} ct direction reply accept"
         private = [prefix for found in self.exits for prefix in found.private]
         yield from _by_family("daddr", private, f"{TO_ROUTER} ct status & dnat == 0 drop")
         for found in self.exits:
             yield _count_inbound(found, inbound_counters(found.device)[0])
         yield f"{FROM_ROUTER} {TO_ROUTER} accept"
-        for version, way in self.ways.items():
-            devices = [_quoted(device) for device in way.devices]
-            yield from _rule(f"meta nfproto ipv{version} {FROM_ROUTER} oifname", devices, "accept")
-            yield from _rule(f"meta nfproto ipv{version} {TO_ROUTER} iifname", devices, "accept")
+        for device, ways in self.ways.items():
+            for version, way in ways.items():
+                only = f"meta nfproto ipv{version}"
+                outer = [_quoted(name) for name in way.devices]
+                yield from _rule(f'{only} iifname "{device}" oifname', outer, "accept")
+                yield from _rule(f'{only} oifname "{device}" iifname', outer, "accept")
         yield f"{FROM_ROUTER} drop"
         # With br_netfilter, this chain also sees the packets that cross a Linux bridge. They enter and leave
-        # by the same device, and a set is the only way to compare two fields in nftables.
-        yield 'meta iifkind "bridge" add @bridges { iif . iif }'
-        yield "iif . oif @bridges accept"
-        yield from _rule("meta nfproto ipv4 iifname", map(_quoted, self.restricted), "drop")
-        if self.restricts_ipv6:
-            yield "meta nfproto ipv6 drop"
+        # by the same device, and a set is the only way to compare two fields in nftables. It holds names,
+        # because a saved set of indexes does not load while a bridge is missing.
+        yield 'meta iifkind "bridge" add @bridges { iifname . iifname }'
+        yield "iifname . oifname @bridges accept"
+        yield "ct state established,related accept"
+        for action in ("ct state new jump unless_stale", "drop"):
+            yield from _rule("meta nfproto ipv4 iifname", map(_quoted, self.restricted), action)
+            if self.restricts_ipv6:
+                yield f"meta nfproto ipv6 {action}"
 
     def _passed(self) -> Iterator[str]:
         for found in self.exits:
@@ -118,8 +151,9 @@ class Rules:
         for found in self.exits:
             for protocol in sorted({protocol for protocol, _ in found.ports}):
                 ports = _set(ports for other, ports in found.ports if other == protocol)
-                action = f"{protocol} dport {ports} dnat ip to {found.transits[0].router}"
-                yield from _rule("ip daddr", map(str, self.ways[4].addresses), action)
+                addresses = [str(address) for address in self.ways[found.device][4].addresses]
+                for action in ("jump unless_stale", f"dnat ip to {found.transits[0].router}"):
+                    yield from _rule("ip daddr", addresses, f"{protocol} dport {ports} {action}")
 
     def _masquerade(self) -> Iterator[str]:
         # The reply to a forwarded connection between endpoints must pass through the host too.
@@ -130,19 +164,24 @@ class Rules:
         routers = [ip_network(transit.router) for found in self.exits for transit in found.transits]
         return [*routers, *(prefix for found in self.exits for prefix in found.unique_local)]
 
-    def is_outdated(self, original: Direction, reply: Direction) -> bool:
-        """Check whether these rules would translate a connection of the host differently."""
-        if original.destination in self.ways[4].addresses:
+    def is_outdated(self, retired: Collection[Address], original: Direction, reply: Direction) -> bool:
+        """Check whether these rules would translate a connection of the host differently.
+
+        `retired` has the addresses that the host no longer prefers as the source of its ways out.
+        """
+        if any(original.destination in ways[4].addresses for ways in self.ways.values()):
             return any(reply.source != router for router in self._routers_of_port(original))
-        return reply.destination == original.source and any(
-            original.source in prefix for prefix in self._masqueraded()
-        )
+        has_wrong_source = reply.destination == original.source or reply.destination in retired
+        return has_wrong_source and any(original.source in prefix for prefix in self._masqueraded())
 
     def _routers_of_port(self, packet: Direction) -> Iterator[object]:
         protocol = PROTOCOL_NAMES.get(packet.protocol, "")
         if any((listener.protocol, listener.port) == (protocol, packet.port) for listener in self.kept):
             return
-        yield from (found.transits[0].router for found in self.exits if found.forwards(protocol, packet.port))
+        for found in self.exits:
+            is_at_address = packet.destination in self.ways[found.device][4].addresses
+            if is_at_address and found.forwards(protocol, packet.port):
+                yield found.transits[0].router
 
 
 def _count_inbound(found: Exit, counter: str) -> str:

@@ -7,16 +7,19 @@ import math
 import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from ipaddress import ip_address, ip_interface
+from functools import partial
+from ipaddress import ip_interface
 from typing import Final, NamedTuple
 
-from vswitchctl.drivers.forwarding import routes, sysctls
+from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls
 from vswitchctl.drivers.forwarding.cleanup import stop_forwarding
 from vswitchctl.drivers.forwarding.connections import delete_datagram_entries
+from vswitchctl.drivers.forwarding.exit_routes import find_default_way
 from vswitchctl.drivers.forwarding.listeners import Listener, find_listeners
-from vswitchctl.drivers.forwarding.routes import Route, WayOut
-from vswitchctl.drivers.forwarding.table import NAME, Table
-from vswitchctl.features.through_host.rules import Rules
+from vswitchctl.drivers.forwarding.routes import Address, Route, RouteLookup, RoutingEvents, WayOut
+from vswitchctl.drivers.forwarding.table import NAME, Table, has_fib
+from vswitchctl.drivers.forwarding.witness import add_witnesses
+from vswitchctl.features.through_host.rules import Rules, join_ways
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
@@ -25,7 +28,7 @@ from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.queries.routing import AnyAddress
+from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
 
 LOG = logging.getLogger(__name__)
@@ -61,17 +64,28 @@ def _host_exits(topology: Topology) -> dict[str, HostExit]:
     return result
 
 
-def _find_ways_out() -> dict[int, WayOut]:
-    return {version: routes.find_way_out(ip_address(address)) for version, address in INTERNET.items()}
+Ways = Mapping[str, Mapping[int, WayOut]]
 
 
-def _read_switches(ways: Mapping[int, WayOut], exits: Collection[Exit]) -> list[int]:
+def _find_ways_out(exits: Collection[Exit]) -> Ways:
+    with RouteLookup() as lookup:
+        return {
+            found.device: {version: find_default_way(lookup, found, version) for version in INTERNET}
+            for found in exits
+        }
+
+
+def _read_switches(ways: Ways) -> list[int]:
     """Return the forwarding settings that another program may change."""
-    ipv4 = (*sorted(ways[4].devices), *(found.device for found in exits))
+    ipv4 = (*sorted(join_ways(ways, 4).devices), *ways)
     return [
         *(sysctls.read(4, device) for device in ipv4),
-        *(sysctls.read(6, device) for device in ("all", *sorted(ways[6].devices))),
+        *(sysctls.read(6, device) for device in ("all", *sorted(join_ways(ways, 6).devices))),
     ]
+
+
+def _routed_prefixes(exits: Collection[Exit]) -> set[AnyNetwork]:
+    return set[AnyNetwork]().union(*((*found.public, *found.private) for found in exits))
 
 
 class HostForwarding(HostSetting[Owner, HostExit]):
@@ -84,7 +98,9 @@ class HostForwarding(HostSetting[Owner, HostExit]):
     def __init__(self) -> None:
         self._table = Table()
         self._exits: Sequence[Exit] = ()
-        self._seen: tuple[Mapping[int, WayOut], list[int]] | None = None
+        self._seen: tuple[Ways, list[int]] | None = None
+        self._events: RoutingEvents | None = None
+        self._sources: frozenset[Address] | None = None
         self._may_forward = True
 
     def desired(self, inputs: SettingInputs) -> dict[Owner, Wanted[HostExit]]:
@@ -101,15 +117,21 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         items = {owner: item for owner, item in difference.items() if item is not None}
         self._seen = None
         if not items:
+            if self._events is not None:
+                self._events.close()
+                self._events = None
             if self._may_forward:
                 stop_forwarding()
                 self._may_forward = False
             return {}
         self._may_forward = True
         self._exits = [item.exit for item in items.values()]
-        ways = _find_ways_out()
-        kept = _find_kept_ports(items, ways[4])
-        # The rules come first, because they restrict the forwarding.
+        self._events = self._events or RoutingEvents()
+        routing_rules.set_own_rules(_routed_prefixes(self._exits))
+        ways = _find_ways_out(self._exits)
+        kept = _find_kept_ports(items, ways)
+        # The rules come before the switches, because they restrict the forwarding.
+        add_witnesses()
         self._load_rules(ways, {listener for listeners in kept.values() for listener in listeners})
         problems = {
             owner: _describe_kept_port(min(listeners)) for owner, listeners in kept.items() if listeners
@@ -118,48 +140,60 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         proxies = set[tuple[str, AnyAddress]]()
         for item in items.values():
             for address in item.proxied:
-                proxies.update((device, address) for device in ways[address.version].devices)
+                proxies.update(
+                    (device, address) for device in ways[item.exit.device][address.version].devices
+                )
         routes.set_proxies({(socket.if_nametoindex(device), address) for device, address in proxies})
-        sysctls.set_ipv4_forwarding({*ways[4].devices, *(found.device for found in self._exits)})
+        sysctls.set_ipv4_forwarding({*join_ways(ways, 4).devices, *ways})
         sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, ip in proxies if ip.version == 6})
-        self._seen = ways, _read_switches(ways, self._exits)
+        self._seen = ways, _read_switches(ways)
         return problems
 
     @property
     def _has_ipv6(self) -> bool:
         return any(len(found.transits) > 1 for found in self._exits)
 
-    def _load_rules(self, ways: Mapping[int, WayOut], kept: Collection[Listener]) -> None:
-        restricted = {device for device in ways[4].devices if not sysctls.is_foreign(4, device)}
-        rules = Rules(
-            self._exits, ways, restricted, self._has_ipv6 and not sysctls.is_foreign(6, "all"), kept
-        )
-        if self._table.load(rules.text()):
-            devices = ", ".join(sorted(ways[4].devices | ways[6].devices)) or "no device"
+    def _load_rules(self, ways: Ways, kept: Collection[Listener]) -> None:
+        ipv4 = join_ways(ways, 4)
+        restricted = {device for device in ipv4.devices if not sysctls.is_foreign(4, device)}
+        restricts_ipv6 = self._has_ipv6 and not sysctls.is_foreign(6, "all")
+        rules = Rules(self._exits, ways, restricted, restricts_ipv6, kept, has_fib())
+        way = ipv4.joined(join_ways(ways, 6))
+        # The source may also have changed while the daemon was stopped.
+        retired = (way.addresses if self._sources is None else self._sources) - way.sources
+        is_new = self._table.load(rules.text())
+        if is_new:
+            devices = ", ".join(sorted(way.devices)) or "no device"
             LOG.info("loaded the nftables table %s, which forwards through %s", NAME, devices)
-            delete_datagram_entries(rules.is_outdated)
+        if is_new or retired:
+            delete_datagram_entries(partial(rules.is_outdated, retired))
+        self._sources = way.sources
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         """Check whether a veth pair may be new, because Linux deletes the routes of the old one."""
         return self._may_forward and any(change.kind == "veth" for change in pass_changes.changes)
 
     def poll(self) -> float:
-        if self._seen is None:
+        if self._seen is None or self._events is None:
             return math.inf
-        ways = _find_ways_out()
-        is_current = self._seen == (ways, _read_switches(ways, self._exits)) and self._table.is_intact()
-        return POLL_INTERVAL if is_current else 0.0
+        ways, switches = self._seen
+        if self._events.have_arrived():
+            add_witnesses()  # A network manager may delete the routes and rules that it does not know.
+            routing_rules.set_own_rules(_routed_prefixes(self._exits))
+            if ways != _find_ways_out(self._exits):
+                return 0.0
+        if switches == _read_switches(ways) and self._table.is_intact():
+            return POLL_INTERVAL
+        return 0.0
 
 
-def _find_kept_ports(items: Mapping[Owner, HostExit], way: WayOut) -> dict[Owner, list[Listener]]:
+def _find_kept_ports(items: Mapping[Owner, HostExit], ways: Ways) -> dict[Owner, list[Listener]]:
     """Return the forwarded ports on which a program of root listens, such as the SSH server."""
-    listeners = []
-    if any(item.exit.ports for item in items.values()):
-        listeners = [listener for listener in find_listeners(way.addresses) if listener.is_root]
-    return {
-        owner: [listener for listener in listeners if item.exit.forwards(listener.protocol, listener.port)]
-        for owner, item in items.items()
-    }
+    kept = {}
+    for owner, (found, _, _) in items.items():
+        listeners = find_listeners(ways[found.device][4].addresses) if found.ports else ()
+        kept[owner] = [one for one in listeners if one.is_root and found.forwards(one.protocol, one.port)]
+    return kept
 
 
 def _describe_kept_port(listener: Listener) -> Problem:

@@ -32,6 +32,7 @@ class HostInterface:
     """Whether the device has a global IPv6 address."""
     leased: bool = False
     """Whether the device has a dynamic IP address, for example from DHCP or SLAAC."""
+    has_ipv4_lease: bool = False
 
 
 @dataclass(frozen=True, slots=True)

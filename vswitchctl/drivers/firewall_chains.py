@@ -1,0 +1,80 @@
+"""Find the base chains of nftables and iptables that drop packets. The format is in libnftables-json(5)."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.drivers.forwarding.table import NAME, list_ruleset
+from vswitchctl.errors import ApplyError
+
+VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}
+
+
+class Chain(NamedTuple):
+    family: str
+    table: str
+    name: str
+
+    @property
+    def is_of_iptables(self) -> bool:
+        return self.family != "inet" and self.table == "filter" and self.name in ("INPUT", "FORWARD")
+
+    def __str__(self) -> str:
+        return " ".join(self)
+
+
+class DroppingChains(NamedTuple):
+    """The chains that drop whatever they do not accept, and those that drop only some packets."""
+
+    by_default: list[Chain]
+    selectively: list[Chain]
+
+
+def find_dropping_chains(hook: str) -> DroppingChains:
+    """Return the chains at a hook that can drop, except for those of vswitchctl and firewalld."""
+    found = DroppingChains([], [])
+    try:
+        objects = list_ruleset()
+    except (ApplyError, ValueError):  # nft is missing, the caller is not root, or the output is no JSON.
+        return found
+    rules = defaultdict[Chain, list[list[dict[str, Any]]]](list)
+    for rule in (entry["rule"] for entry in objects if "rule" in entry):
+        rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
+    for base in (entry["chain"] for entry in objects if "chain" in entry):
+        chain = Chain(base["family"], base["table"], base["name"])
+        if base.get("hook") != hook or chain.family not in VERSIONS_OF_FAMILY:
+            continue
+        if chain.table in (NAME, "firewalld"):
+            continue
+        drops = _find_drops(chain, rules, {})
+        if base.get("policy") == "drop" or True in drops:
+            found.by_default.append(chain)
+        elif drops:
+            found.selectively.append(chain)
+    return found
+
+
+def _find_drops(
+    chain: Chain, rules: dict[Chain, list[list[dict[str, Any]]]], known: dict[Chain, set[bool]]
+) -> set[bool]:
+    """Return for the rules that drop, in a chain and behind its jumps, whether they have no condition."""
+    if chain in known:
+        return known[chain]
+    drops = known.setdefault(chain, set())
+    for statements in rules[chain]:
+        is_for_all = not any(_extension(one, "match") or "match" in one for one in statements)
+        for statement in statements:
+            jump = statement.get("jump") or statement.get("goto")
+            if jump:
+                behind = _find_drops(chain._replace(name=jump["target"]), rules, known)
+                drops.update(is_for_all and one for one in behind)
+            elif statement.keys() & {"drop", "reject"} or _extension(statement, "target") == "REJECT":
+                drops.add(is_for_all)
+    return drops
+
+
+def _extension(statement: dict[str, Any], kind: str) -> str:
+    """Return the name of a match or a target of iptables, or '' for any other statement."""
+    extension = statement.get("xt") or {}
+    return str(extension.get("name")) if extension.get("type") == kind else ""

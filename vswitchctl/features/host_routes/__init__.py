@@ -1,0 +1,1 @@
+"""The check that the prefixes which the host routes to a topology leave its other routes alone."""
