@@ -10,6 +10,8 @@ import pytest
 
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client, document_write
+from tests.support.database.joined_nic_hosts import JoinedNicHost
+from tests.support.waiting import until
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
 from vswitchctl.intent import reservations
@@ -190,6 +192,20 @@ def test_a_reservation_yields_with_a_warning(site):
         write = document_write(load_text(NARROW + DESK, "yaml").require(), {})
         (warning,) = write.prepare(client.basis("site")).warnings
     assert (warning.code, warning.entity) == ("reservation-yields", "interfaces/desk:eth0")
+
+
+def test_a_joining_vm_takes_a_reserved_address_with_a_warning(site, caplog):
+    reserved = site.report()
+    reserve_host_addresses(site.remote, "hv2")
+    site.report(())
+    with site.on() as client:
+        host = JoinedNicHost("hv1", client)
+        host.report()
+        client.report_joined_nics([JoiningNic("site", "web", "", "uuid-9", "vm9", "52:54:00:00:00:09")])
+        (nic,) = until(lambda: client.read()["site"].joined_nics, "the VM has joined")
+        host._record_join_events(client.read())
+    assert nic.ip in reserved.values()
+    assert f"address {nic.ip.removesuffix('/24')} was reserved for an absent NIC" in caplog.text
 
 
 def test_reservations_are_bounded(site, first, monkeypatch):

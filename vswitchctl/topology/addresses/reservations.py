@@ -85,7 +85,7 @@ def reservation_of(nic: JoinedNic, topology: Topology) -> Reservation:
 def with_free_addresses(
     topology: Topology, before: Topology, nics: Sequence[JoinedNic], reservations: Iterable[Reservation]
 ) -> Topology:
-    """Assign the addresses for `ip: auto` around those of the joined NICs and of the reservations.
+    """Assign addresses for `ip: auto` that no joined NIC has, and avoid reserved addresses if possible.
 
     Raises NoAddressLeft.
     """
