@@ -36,7 +36,12 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
         obstacle = find_obstacle(network, plan.libvirt_uris, domains)
         if obstacle:
             warnings.append(
-                WarningView(code="libvirt-network-blocked", entity=owner.entity, message=obstacle)
+                WarningView(
+                    code="libvirt-network-blocked",
+                    entity=owner.entity,
+                    message=obstacle.message,
+                    remedy=obstacle.remedy,
+                )
             )
         elif is_outdated and problem is not None and problem.status != "waiting":
             warnings.append(
