@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption
-from vswitchctl.cli.common.output import print_json, print_lines, print_text
+from vswitchctl.cli.common.output import print_json, print_lines, print_text, warning_line
 from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
@@ -33,24 +34,21 @@ def maintenance(
     of the database. Until you end the mode, no VM migrates to the host, and its absence fires no alert.
 
     The exit code is 1 if something still depends on the host. The mode is set nevertheless, and you can
-    repeat the command to check again.
+    repeat the command to check again. With --end, the command waits until a running host can take its
+    gateways back.
     """
     from vswitchctl.cli.common.client import quote_name
 
     with context.client(ctx) as client:
         client.send("DELETE" if end else "PUT", f"/hosts/{quote_name(host)}/maintenance")
-        view = None if end else _wait_for_handover(client, host, timeout)
-    if view is None:
-        if json:
-            print_json({"name": host, "maintenance": False})
-        else:
-            print_text(f"Host {host} is no longer in maintenance.")
-        return
+        view = _wait_until(client, host, _has_returned if end else _has_handed_over, timeout)
     if json:
         print_json(view)
+    elif end:
+        _print_end(view)
     else:
         _print_report(view)
-    if not (view.maintenance and view.safe):
+    if not (end or (view.maintenance and view.safe)):
         raise typer.Exit(1)
 
 
@@ -61,14 +59,29 @@ def read_report(client: Client, host: str) -> MaintenanceView:
     return client.one("GET", f"/hosts/{quote_name(host)}/maintenance", MaintenanceView)
 
 
-def _wait_for_handover(client: Client, host: str, timeout: float) -> MaintenanceView:
+def _has_handed_over(view: MaintenanceView) -> bool:
+    return view.maintenance and not any(dependency.is_ending for dependency in view.dependencies)
+
+
+def _has_returned(view: MaintenanceView) -> bool:
+    return not (view.maintenance or view.is_returning)
+
+
+def _wait_until(
+    client: Client, host: str, is_done: Callable[[MaintenanceView], bool], timeout: float
+) -> MaintenanceView:
     deadline = time.monotonic() + timeout
     while True:
         view = read_report(client, host)
-        is_settled = view.maintenance and not any(dependency.is_ending for dependency in view.dependencies)
-        if is_settled or time.monotonic() >= deadline:
+        if is_done(view) or time.monotonic() >= deadline:
             return view
         time.sleep(POLL_INTERVAL)
+
+
+def _print_end(view: MaintenanceView) -> None:
+    print_text(f"Host {view.name} is no longer in maintenance.")
+    if not _has_returned(view):
+        warning_line(f"host {view.name} is not ready to run its gateways yet; see: vswitchctl status")
 
 
 def _print_report(view: MaintenanceView) -> None:

@@ -10,6 +10,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
+from vswitchctl.features.lan.handover import is_back_in_service, remaining_gateways, wait_for_handover
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.maintenance.database_member import DatabaseMember
 from vswitchctl.maintenance.transit import find_transit
@@ -30,8 +31,6 @@ LEADER_INTERVAL: Final = scaled(3.0)
 
 SHUTDOWN_TIMEOUT: Final = scaled(20.0)
 """A shutdown waits this long for the handover. The systemd unit gives the daemon 60 seconds to stop."""
-
-POLL_INTERVAL: Final = 0.1
 
 
 class Maintenance(Worker):
@@ -63,7 +62,11 @@ class Maintenance(Worker):
             is_active = host in self.hosts()
             dependencies = tuple(self._dependencies())
             return MaintenanceView(
-                name=host, maintenance=is_active, safe=not dependencies, dependencies=dependencies
+                name=host,
+                maintenance=is_active,
+                safe=not dependencies,
+                dependencies=dependencies,
+                is_returning=not is_active and not is_back_in_service(self._loop),
             )
         try:
             (line, *_) = self._peers.ask(host, PeerRequest(f"/api/v1/hosts/{host}/maintenance")).lines()
@@ -90,14 +93,13 @@ class Maintenance(Worker):
             self._member.step_down(self.hosts())
         except VswitchctlError as error:
             LOG.warning("cannot hand over the leadership of the intent database: %s", error)
-        deadline = time.monotonic() + SHUTDOWN_TIMEOUT
-        while True:
-            gateways = _checked("gateways", self._gateways)
-            if time.monotonic() > deadline or not any(gateway.is_ending for gateway in gateways):
-                break
-            time.sleep(POLL_INTERVAL)
+        try:
+            gateways = wait_for_handover(self._loop, SHUTDOWN_TIMEOUT)
+        except VswitchctlError as error:
+            LOG.warning("the host is shutting down, and cannot check its gateways: %s", error)
+            return
         for gateway in gateways:
-            LOG.warning("the host is shutting down, although %s", gateway.reason)
+            LOG.warning("the host is shutting down, although %s", gateway)
         if not gateways:
             LOG.info("the host is shutting down, and no gateway depends on it any more")
 
@@ -121,9 +123,12 @@ class Maintenance(Worker):
         yield from _checked("database server", lambda: self._member.dependencies(self.hosts()))
 
     def _gateways(self) -> Iterator[Dependency]:
-        for owner, *_ in self._loop.snapshot().last_pass.desired.answered:
-            reason = f"host {self._host} is the active gateway host of {owner.topology}/{owner.entity}"
-            yield Dependency(kind="gateway", reason=reason)
+        is_active = self._host in self.hosts()
+        for gateway in remaining_gateways(self._loop):
+            reason = f"host {self._host} runs the gateway of network {gateway.topology}/{gateway.network}"
+            if is_active:
+                reason += f": {gateway.reason}"
+            yield Dependency(kind="gateway", reason=reason, is_ending=is_active and gateway.is_moving)
 
     def _vms(self) -> Iterator[Dependency]:
         if self._loop.domains is None:

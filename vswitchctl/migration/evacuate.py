@@ -20,7 +20,7 @@ NO_DESTINATION_MESSAGE = (
     "destination with --to HOST"
 )
 
-FORCE_REMEDY = "see 'vswitchctl status', or accept the risk with --force"
+FORCE_REMEDY = "repair what 'vswitchctl status' reports, or accept the risk with --force"
 
 
 class Evacuation:

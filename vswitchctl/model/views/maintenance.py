@@ -26,4 +26,8 @@ class MaintenanceView(View):
     name: str
     maintenance: bool
     safe: bool = Field(description="True if the host has been checked, and nothing depends on it.")
+    is_returning: bool = Field(
+        False,
+        description="True if the host is not in maintenance, but is not ready to take its gateways back yet.",
+    )
     dependencies: tuple[Dependency, ...] = ()

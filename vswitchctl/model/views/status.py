@@ -53,7 +53,7 @@ class PartCount(View):
 
 
 class HostInMaintenance(View):
-    """A host in maintenance. Its absence is no problem, unless other hosts send traffic through it."""
+    """A host in maintenance. Its absence is not a problem, unless traffic must pass through it."""
 
     name: str
     reachable: bool
