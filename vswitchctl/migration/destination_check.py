@@ -112,6 +112,7 @@ class DestinationCheck:
         own_faults = [view for view in self._own_health if view.health is Health.DOWN]
         own_causes = {view.cause for view in own_faults if view.kind in ("switch", "uplink", "bond")}
         shared = {_path_of(view) for view in own_faults if view.kind in ("vlan", "tunnel", "next-hop")}
+        working = {_path_of(view) for view in self._own_health if view.health is Health.OK}
         lost_here = find_lost_networks(stored, self._peers.host, self._own_health)
         for network, view in find_lost_networks(stored, host, views).items():
             is_worse = network in own or (network in needed and network not in lost_here)
@@ -120,7 +121,8 @@ class DestinationCheck:
         for view in views:
             if not _concerns(view, needed, routers) or _path_of(view) in shared:
                 continue
-            if view.health is Health.DOWN and (view.kind == "next-hop" or limits_packet_size(view)):
+            loses_next_hop = view.kind == "next-hop" and _path_of(view) in working
+            if view.health is Health.DOWN and (loses_next_hop or limits_packet_size(view)):
                 fitness.faults.append(view.reason)
             elif view.health not in (Health.OK, Health.INACTIVE):
                 fitness.doubts.append(view.reason)
