@@ -23,6 +23,7 @@ networks:
   db: {subnets: 10.2.0.0/24}
 nodes:
   rack: {kind: lan, interface: eno2, trunk: {web: 101, db: 102}, hosts: all}
+  admin: {kind: host-port, bridge: br-hv2, interfaces: {web0: {network: web, ip: 10.1.0.2/24}}}
   desk: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.9/24}}}
   guest: {kind: namespace, movable: true, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.5/24}}}
 """

@@ -37,5 +37,5 @@ def excuse_absences(status: StatusView, maintenance: Collection[str], intent: In
 def _endpoints_on(topologies: Collection[Stored], host: str) -> Iterator[str]:
     for stored in topologies:
         for name in nodes_at(stored, host):
-            if isinstance(stored.topology.nodes[name], (Vm, Namespace, Tun)):
+            if type(stored.topology.nodes[name]) in (Vm, Namespace, Tun):
                 yield name

@@ -151,7 +151,8 @@ class Maintenance(Worker):
         namespaces = []
         for topology, stored in intent.items():
             for name in nodes_at(stored, self._host):
-                if isinstance(stored.topology.nodes[name], (Namespace, Tun)):
+                # A host port is a kind of namespace too, but serves only the host itself.
+                if type(stored.topology.nodes[name]) in (Namespace, Tun):
                     namespaces.append(f"{topology}/{name}")
             yield from find_transit(stored, self._host, stored.failed)
         if namespaces:

@@ -92,10 +92,11 @@ def reboot_each_host_in_turn(site: Site) -> None:
             result = member.call(begin.replace("hv2", host.name))
             dependencies = [line for line in result.stdout.splitlines() if line.startswith("- ")]
             if host is site.hv3:  # Its namespace is not movable.
-                assert dependencies == ["- these namespaces are on host hv3: shop/pg"], result
+                assert dependencies == ["- these namespaces are on host hv3: shop/pg"], result.stdout
                 assert result.returncode == 1
             else:
-                assert "is safe to switch off" in result.stdout and result.returncode == 0, result
+                assert result.returncode == 0, result.stdout + result.stderr
+                assert "is safe to switch off" in result.stdout
             _follow_the_vms(site)
             _reboot(host)
             assert f"In maintenance: host {host.name}" in member.call("vswitchctl status").stdout
