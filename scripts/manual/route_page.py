@@ -13,11 +13,14 @@ from vswitchctl.api.openapi import TAGS
 from vswitchctl.api.roles import Calls
 
 INTRODUCTION = f"""\
-This page lists every route of the [REST API](api.md). All paths except `/metrics` begin with `{PREFIX}`,
-which the tables omit. The daemon's OpenAPI document at `/openapi.json` describes the parameters and fields.
+This page lists every route of the [REST API](api.md). All paths except `/metrics` and `/stats` begin with
+`{PREFIX}`, which the tables omit. The daemon's OpenAPI document at `/openapi.json` describes the parameters
+and fields.
 
 The column "role" shows the lowest role that a token needs. The column "tenant" says whether a token that is
 restricted to one tenant may send the request."""
+
+SECTIONS = {**TAGS, "stats": "The reading routes of Ryu's ofctl_rest, which the OpenAPI document leaves out."}
 
 
 def route_page() -> str:
@@ -29,9 +32,11 @@ def route_page() -> str:
         for call in Calls([route], frozenset()):
             request = f"`{call.method} {call.path.removeprefix(PREFIX)}`"
             tenant = "yes" if call.access.tenants else "no"
-            rows_by_tag[str(route.tags[0])].append((request, call.role.value, tenant, purpose))
+            rows_by_tag[str(route.tags[0]) if route.tags else "stats"].append(
+                (request, call.role.value, tenant, purpose)
+            )
     paragraphs = [INTRODUCTION]
-    for tag in sorted(rows_by_tag, key=list(TAGS).index):
+    for tag in sorted(rows_by_tag, key=list(SECTIONS).index):
         routes = table(("route", "role", "tenant", "purpose"), rows_by_tag[tag])
-        paragraphs += [f"## `{tag}`", escape(TAGS[tag]), routes]
+        paragraphs += [f"## `{tag}`", escape(SECTIONS[tag]), routes]
     return page("API routes", "the docstrings in vswitchctl/api/routes/", paragraphs)

@@ -42,6 +42,7 @@ from vswitchctl.api.routes import (
     operations,
     policy,
     single_objects,
+    stats,
     tokens,
     topologies,
     topology_text,
@@ -83,6 +84,7 @@ ROUTE_MODULES = (
     events,
     metrics,
     tokens,
+    stats,
 )
 """The route modules, in the order in which the OpenAPI document lists them.
 

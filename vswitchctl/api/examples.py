@@ -22,6 +22,7 @@ from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate
 from vswitchctl.model.views.common import Problem, Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, EventView, HostEventView
+from vswitchctl.model.views.flow_structure import action_list
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.model.views.inventory import (
@@ -49,6 +50,7 @@ from vswitchctl.model.views.plan import (
     TrafficChange,
 )
 from vswitchctl.model.views.status import StatusView
+from vswitchctl.model.views.switch_stats import BucketView, FlowGroupView, PortCountersView
 from vswitchctl.model.views.tokens import CallerView, CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdit, FileEdits, TopologyFileView
@@ -311,6 +313,19 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     TenantView(
         topology=NAME, name="red", networks=("red-web",), namespaces=("web1", "client"), endpoints=2,
         status=Status.IN_SYNC,
+    ),
+    FlowGroupView(
+        topology=NAME, bridge="br-web", number=1, type="ff", packets=12, bytes=1176,
+        buckets=(
+            BucketView(
+                weight=0, watch_port=2, watch_group=None, actions=action_list("output:2"), packets=12,
+                bytes=1176,
+            ),
+        ),
+    ),
+    PortCountersView(
+        topology=NAME, bridge="br-web", number=2, device="vnet0", peer="web1:eth0", rx_packets=12,
+        tx_packets=12, rx_bytes=1176, tx_bytes=1176, rx_dropped=0, tx_dropped=0, rx_errors=0, tx_errors=0,
     ),
     FlowView(
         bridge="br-web", table="acl_to", table_id=100, priority=1000, match="tcp,tp_dst=443",

@@ -77,7 +77,7 @@ class _FlowFanOut:
         self._after = after
         self._query = query
         self._paged = query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
-        peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort")
+        peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort", "structured")
         self._question = replace(peer_request, query=(*peer_request.query, ("sort", query.sort)))
         self._is_single_host = is_of_one(request)
 

@@ -10,6 +10,7 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.health import findings as health_findings
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
 from vswitchctl.diagnostics.flows.service import FlowService
+from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
 from vswitchctl.diagnostics.health.assemble import create_health_checks
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
@@ -119,6 +120,7 @@ class Host:
         self.remote_migrations = partial(RemoteMigrations, local_store, peers)
         self.is_granted = local_store.is_granted
         self.recovery = Recovery(settings(), store, loop, peers)
+        self.switch_stats = SwitchStatsService(self.flows.names, loop)
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)

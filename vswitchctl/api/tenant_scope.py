@@ -61,6 +61,7 @@ The shared objects are the bridges and the links between them, which carry the t
 
 ALLOWED_FLOW_FILTERS = frozenset(
     (
+        "has",
         "bridge",
         "table",
         "topology",

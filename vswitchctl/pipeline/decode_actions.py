@@ -11,6 +11,16 @@ from vswitchctl.pipeline.actions import NICIRA, OFPP_IN_PORT, OFPP_LOCAL, OFPP_N
 from vswitchctl.pipeline.field_text import value_text
 from vswitchctl.pipeline.fields import BY_HEADER, IN_PORT, Field
 
+_PORT_NAMES = {
+    OFPP_IN_PORT: "in_port",
+    OFPP_NORMAL: "NORMAL",
+    0xFFFFFFFB: "FLOOD",
+    0xFFFFFFFC: "ALL",
+    0xFFFFFFFD: "CONTROLLER",
+    OFPP_LOCAL: "LOCAL",
+}
+"""The names of the reserved ports (OpenFlow 1.4.1 section 7.2.1)."""
+
 
 def actions_text(data: bytes) -> str:
     """Decode a list of actions into comma-separated text.
@@ -62,8 +72,11 @@ def _ofs_nbits(header: int, packed: int) -> str:
 
 def _output(action: bytes) -> str:
     (port,) = unpack_from(">I", action, 4)
-    names = {OFPP_IN_PORT: "in_port", OFPP_NORMAL: "NORMAL", OFPP_LOCAL: "LOCAL"}
-    return names.get(port, f"output:{port}")
+    return _PORT_NAMES.get(port, f"output:{port}")
+
+
+def _group(action: bytes) -> str:
+    return f"group:{unpack_from('>I', action, 4)[0]}"
 
 
 def _push_vlan(action: bytes) -> str:
@@ -243,6 +256,7 @@ _ACTIONS: dict[int, Callable[[bytes], str]] = {
     17: _push_vlan,
     18: lambda _: "pop_vlan",
     21: _set_queue,
+    22: _group,
     24: lambda _: "dec_ttl",
     25: _set_field,
 }

@@ -219,6 +219,9 @@ class MemoryService(DeclaredService):
         self.collector = Capability(collect=lambda: self.metrics)
         self.counters = Capability(top=noted(self.tops, lambda *_: self.top_views))
         self.flows = Capability(flows=noted(self.queries, self._flows))
+        self.switch_stats = Capability(
+            groups=lambda _: (), ports=lambda _: (), datapaths=dict, ryu_stats=lambda *_: []
+        )
         self.live_drops = Capability(live=noted(self.looked, self._live))
         self.recovery = Capability(
             observe=lambda name: LivenessView(name=name, seen=False),

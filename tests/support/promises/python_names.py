@@ -12,6 +12,7 @@ from typing import Any
 from tests.support.promises.promise_list import EXISTS, Promise, requires_only
 
 MODULES = (
+    "vswitchctl.client",
     "vswitchctl.errors",
     "vswitchctl.model.flow",
     "vswitchctl.model.meter",

@@ -74,6 +74,8 @@ OPERATIONS = {
     "put_acl": "PUT /topologies/{topology}/acls/{name}",
     "delete_acl": "DELETE /topologies/{topology}/acls/{name}",
     "list_flows": "GET /flows",
+    "list_flow_groups": "GET /flows/groups",
+    "list_port_counters": "GET /flows/ports",
     "trace_packet": "POST /trace",
     "capture_packets": "POST /captures/{endpoint}",
     "stop_capture": "POST /captures:stop",

@@ -24,7 +24,7 @@ from vswitchctl.api.http.access_control import calls_of
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.model.views.tokens import Role
 
-ROOT = ("/openapi.json", "/metrics")
+ROOT = ("/openapi.json", "/metrics", "/stats/")
 """What is not below the API's prefix."""
 
 
@@ -97,7 +97,7 @@ def test_each_caller_hears_what_the_table_says(callers: Callers, call: str) -> N
     heard = {}
     for caller, client in callers.clients():
         with client as http:
-            url = http.base_url.copy_with(path=ask.path) if ask.path in ROOT else ask.path
+            url = http.base_url.copy_with(path=ask.path) if ask.path.startswith(ROOT) else ask.path
             answer = http.request(method, url, json=ask.body)
             heard[caller] = answer.status_code
             if answer.status_code == 403 and caller != "tenant":

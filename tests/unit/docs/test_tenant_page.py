@@ -82,6 +82,8 @@ WITHOUT = {
     *("GET /map", "GET /caller", "POST /topologies:read", "GET /topologies/{topology}:text"),
     *("GET /topologies:history", "GET /events:latest", "GET /protections", "GET /hosts/{name}/liveness"),
     "GET /hosts/{name}/maintenance",
+    *("GET /flows/groups", "GET /flows/ports", "GET /stats/switches", "POST /stats/role"),
+    *(f"{method} /stats/{{kind}}/{{path}}" for method in ("GET", "POST", "PUT", "DELETE")),
     *(
         "POST /topologies/{topology}/nodes/{name}:plan",
         "POST /topologies/{topology}/nodes/{name}:plan-delete",

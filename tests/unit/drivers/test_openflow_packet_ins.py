@@ -138,7 +138,7 @@ def test_probes_that_overlap_each_get_their_replies(tmp_path: Path) -> None:
     message = packet_in(b"reply")
     opcode, first, second = parse_packet_in("br0", message).opcode, Queue(), Queue()
     with closing(OpenFlowDriver(tmp_path, on_packet=lambda packet: [])) as driver:
-        driver.session_up("br0", lambda data: True)
+        driver.session_up("br0", lambda data: True, 1)
         with driver.listening(opcode, first.put):
             with driver.listening(opcode, second.put):
                 driver.message("br0", message[1], 0, message)

@@ -1,4 +1,4 @@
-"""The API route that lists OpenFlow flows as JSON, as NDJSON or in the format of ovs-ofctl."""
+"""The API routes that list OpenFlow flows in several formats, groups and port counters."""
 
 from __future__ import annotations
 
@@ -16,10 +16,14 @@ from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import LINK_HEADER_SCHEMA, MAX_PAGE_SIZE, array, chunks, next_link, wants_lines
 from vswitchctl.api.roles import access
+from vswitchctl.diagnostics.flows.would_match import ALIASES
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
+from vswitchctl.model.views.flow_structure import match_fields
 from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
+from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("flows", "/flows")
@@ -28,6 +32,11 @@ MAX_RATE_WINDOW = 60.0
 
 MAX_FLOW_LIMIT = 2**31
 """The upper bound of the `?limit=` parameter, which is far more flows than a real switch holds."""
+
+STRUCTURED_FIELDS = frozenset({"match_fields", "action_list"})
+"""A reply has these fields only on request, because they make a long list much larger."""
+
+OneBridge = Annotated[str | None, Query(description="Return only the entries of this bridge.")]
 
 Format = Literal["json", "ndjson", "ofctl"]
 
@@ -106,6 +115,15 @@ async def _query(
             )
         ),
     ] = None,
+    has: Annotated[
+        list[str] | None,
+        Query(
+            description=(
+                "Return only the flows that match on this field, such as `tcp_dst`. To select its value "
+                "too, add `match`. You can repeat this parameter."
+            )
+        ),
+    ] = None,
     packet: Annotated[
         str | None,
         Query(
@@ -168,8 +186,16 @@ async def _query(
     query = FlowQuery(
         bridge, table, topology, tenant, network, port, entity, acl, rule, cookie,
         tuple(match or ()), packet, source, sort or "table", limit, window,
+        has=tuple(map(_field_name, has or ())),
     )  # fmt: skip
     return query, sort, None if cursor is None else place_of(cursor, sort)
+
+
+def _field_name(text: str) -> str:
+    name = ALIASES.get(text, text)
+    if name not in FIELDS:
+        raise UserError(f"'{text}' is not a match field", suggest_name(text, list(FIELDS), "the fields are:"))
+    return name
 
 
 @router.get(
@@ -213,6 +239,9 @@ async def flows(
             )
         ),
     ] = None,
+    structured: Annotated[
+        bool, Query(description="If true, each flow also has the fields `match_fields` and `action_list`.")
+    ] = False,
 ) -> Response:
     """List the OpenFlow flows, each with the entity, the rule and the file line that produced the flow."""
     query, sort, after = asked
@@ -220,7 +249,9 @@ async def flows(
         format = "ndjson" if wants_lines(request) else "json"
     if sort is None and format == "ndjson" and query.limit is None and after is None:
         query = replace(query, sort="none")
-    chosen = None if fields is None else _parse_fields(fields)
+    chosen = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
+    if structured:
+        chosen |= STRUCTURED_FIELDS
     own = (tenant or host.flows).flows
 
     def answer() -> Response:
@@ -228,11 +259,26 @@ async def flows(
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
         if result.cursor is not None:
             headers |= next_link(request, result.cursor)
-        lines = map(ofctl_line, result.views) if format == "ofctl" else _serialize_flows(result.views, chosen)
+        views = result.views
+        if query.has:  # A host that runs 0.9.0 ignores this filter.
+            views = (view for view in views if match_fields(view.match).keys() >= set(query.has))
+        lines = map(ofctl_line, views) if format == "ofctl" else _serialize_flows(views, chosen)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)
 
     return await in_thread(waiting, answer)
+
+
+@router.get("/groups")
+def flow_groups(host: HostDep, bridge: OneBridge = None) -> tuple[FlowGroupView, ...]:
+    """List the OpenFlow groups, with their buckets and counters."""
+    return host.switch_stats.groups(bridge)
+
+
+@router.get("/ports")
+def port_counters(host: HostDep, bridge: OneBridge = None) -> tuple[PortCountersView, ...]:
+    """List the ports of the bridges, with their packet, byte, drop and error counters."""
+    return host.switch_stats.ports(bridge)
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
@@ -258,7 +304,9 @@ def _parse_fields(fields: str) -> set[str]:
     return set(wanted)
 
 
-def _serialize_flows(views: Iterable[FlowView], chosen: set[str] | None) -> Iterator[str]:
+def _serialize_flows(views: Iterable[FlowView], chosen: set[str]) -> Iterator[str]:
+    if chosen & STRUCTURED_FIELDS:
+        views = map(FlowView.structured, views)
     return (view.model_dump_json(include=chosen) for view in views)
 
 

@@ -217,10 +217,12 @@ class Client(Transport):
             path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}:{kind}"
             return self.one("POST", path, PlanView, document)
 
-    def destroy(self, name: str, *, expected_generation: int | None = None) -> OperationView:
+    def destroy(
+        self, name: str, *, expected_generation: int | None = None, wait: float | None = None
+    ) -> OperationView:
         with self._suggest_topology(name):
             path = f"/topologies/{quote_name(name)}"
-            return self._write("DELETE", path, None, None, expected=expected_generation)
+            return self._write("DELETE", path, None, wait, expected=expected_generation)
 
     def history(self, name: str) -> tuple[GenerationView, ...]:
         """Return the version history of a topology, oldest first. The topology may have been destroyed."""

@@ -24,7 +24,7 @@ from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.app import installed_tables
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.pipeline.fields import IN_PORT
+from vswitchctl.pipeline.fields import FIELDS, IN_PORT
 from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
 from vswitchctl.topology.similar_names import suggest_name
@@ -115,6 +115,7 @@ class Selection:
             tests.append(_build_rule_test(self._query.rule, self._names.intent[topology]))
         tests += [_build_scope_test(scope, bridge, topology) for scope in self._scopes]
         tests += [_build_match_test(fields) for fields in (self._known, self._packet) if fields]
+        tests += [_build_field_test(name) for name in self._query.has]
         if self._packet and flows is not None:
             tables = self._tables
             hit = find_hit_flows(
@@ -223,6 +224,11 @@ def _build_cookie_test(expected: int, mask: int) -> FlowTest:
 
 def _build_match_test(known: KnownFields) -> FlowTest:
     return lambda key, value: would_match(key[3:], known)
+
+
+def _build_field_test(name: str) -> FlowTest:
+    wanted = FIELDS[name].header & ~0x1FF
+    return lambda key, value: any(header == wanted for header, _, _ in oxm_fields(key[3:]))
 
 
 def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:

@@ -45,6 +45,8 @@ def _read_counts(loop: LoopHandle, bridge: str) -> dict[str, int | str]:
     fields: dict[str, int | str] = {}
     try:
         switch = loop.at(bridge)
+        dpid = switch.openflow.datapath_id(bridge)
+        fields["dpid"] = "" if dpid is None else f"{dpid:016x}"
         flows = switch.flows(bridge)
         fields["flows"] = len(flows.owned)
         fields["foreign_flows"] = len(flows.foreign)

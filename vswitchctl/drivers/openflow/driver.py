@@ -23,6 +23,7 @@ from vswitchctl.drivers.openflow.dump_portions import (
     request_portions,
     split_tables,
 )
+from vswitchctl.drivers.openflow.groups import Group, read_groups
 from vswitchctl.drivers.openflow.meters import ObservedMeters, program_meters, read_meters, request_multipart
 from vswitchctl.drivers.openflow.observed import (
     FlowDump,
@@ -110,6 +111,7 @@ class OpenFlowDriver:
         self._on_ports = on_ports
         self._permanent_bridges: frozenset[str] = frozenset()
         self._channels: dict[str, Channel] = {}
+        self._dpids: dict[str, int] = {}
         self._wanted: frozenset[str] = frozenset()
         self._changed = threading.Condition()
         self._locks: dict[str, threading.Lock] = {}
@@ -138,6 +140,10 @@ class OpenFlowDriver:
     def connected(self, bridge: str) -> bool:
         with self._changed:
             return bridge in self._channels
+
+    def datapath_id(self, bridge: str) -> int | None:
+        """Return the datapath ID that a bridge has reported, or None if it has no session."""
+        return self._dpids.get(bridge)
 
     def reach(self, bridge: str) -> None:
         """Wait until the bridge has an OpenFlow session, or raise Unreachable after a timeout."""
@@ -308,6 +314,15 @@ class OpenFlowDriver:
             replies = request_multipart(channel, group_stats_request, SESSION_TIMEOUT, "groups")
             return sum(1 for body in replies for _ in records(body, _GROUP_STATS, "ofp_group_stats"))
 
+    def groups(self, bridge: str) -> list[Group]:
+        """Return the groups of the bridge with their counters. Raises Unreachable or ApplyError."""
+        return self.ask(bridge, lambda channel: list(read_groups(channel, self._limits.silence)))
+
+    def ask(self, bridge: str, read: Callable[[Channel], T]) -> T:
+        """Let a function send requests in the bridge's session, and return its result. Raises Unreachable."""
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            return read(channel)
+
     def read_meters(self, bridge: str) -> ObservedMeters:
         """Read all meters of the bridge.
 
@@ -407,7 +422,7 @@ class OpenFlowDriver:
 
     # Each OpenFlow session calls the following event handlers from its own thread.
 
-    def session_up(self, bridge: str, send: Send) -> None:
+    def session_up(self, bridge: str, send: Send, dpid: int) -> None:
         packets = self._packets
         put = None if packets is None else packets.put
         channel = Channel(bridge, send, self._on_change, put, self._on_port, self._limits, self._on_ports)
@@ -419,12 +434,14 @@ class OpenFlowDriver:
         self._on_change(bridge)
         with self._changed:
             self._channels[bridge] = channel
+            self._dpids[bridge] = dpid
             self._changed.notify_all()
         self._on_session(bridge, True)
 
     def session_down(self, bridge: str) -> None:
         with self._changed:
             channel = self._channels.pop(bridge, None)
+            self._dpids.pop(bridge, None)
         if channel is not None:
             channel.lost()
             self._on_change(bridge)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from os_ken.ofproto import ofproto_v1_4 as ofp
@@ -134,7 +134,12 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
         yield reply.data[_MULTIPART_BODY:]
 
 
-def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
+def request_portions(
+    channel: Channel,
+    wanted: Sequence[Portion],
+    timeout: float,
+    request: Callable[[int, int, int, int], bytes] = flow_request,
+) -> Iterator[bytes]:
     """Send the requests of a flow dump one at a time, and yield the bodies of the replies.
 
     A pause after each reply lets the switch forward packets. Without pauses, the dump would starve
@@ -150,12 +155,22 @@ def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float
             yield pending_bodies.popleft()
         channel.rest(pause_end - time.monotonic())
         sent_at = time.monotonic()
-        channel.send([flow_request(xid, *portion)])
+        channel.send([request(xid, *portion)])
         yield from pending_bodies
         pending_bodies = deque(bodies(channel, xid, timeout))
         replied_at = time.monotonic()
         pause_end = replied_at + min((replied_at - sent_at) * PAUSE_FRACTION, MAX_PAUSE)
     yield from pending_bodies
+
+
+def count_flows(channel: Channel, timeout: float) -> dict[int, int]:
+    """Return the number of flows in each table that has some."""
+    xid = channel.reserve(1).start
+    channel.send([table_request(xid)])
+    counts: dict[int, int] = {}
+    for body in bodies(channel, xid, timeout):
+        add_table_counts(counts, body)
+    return counts
 
 
 def dump_all_flows(
@@ -165,11 +180,7 @@ def dump_all_flows(
 
     If `tables` is None, all tables are dumped.
     """
-    xid = channel.reserve(1).start
-    channel.send([table_request(xid)])
-    counts: dict[int, int] = {}
-    for body in bodies(channel, xid, timeout):
-        add_table_counts(counts, body)
+    counts = count_flows(channel, timeout)
     dump_portions = portions(counts) if tables is None else split_tables(counts, tables)
     yield from request_portions(channel, dump_portions, timeout)
 

@@ -64,7 +64,7 @@ MAX_UNANSWERED_ECHOES = 10
 class Listener(Protocol):
     """The callbacks of an OpenFlow session, which run in the session's thread and must return quickly."""
 
-    def session_up(self, bridge: str, send: Send) -> None: ...
+    def session_up(self, bridge: str, send: Send, dpid: int) -> None: ...
 
     def session_down(self, bridge: str) -> None: ...
 
@@ -136,7 +136,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
     def set_state(self, state: str) -> None:
         super().set_state(state)
         if state == MAIN_DISPATCHER:
-            self.listener.session_up(self.bridge, self.send)
+            self.listener.session_up(self.bridge, self.send, self.id)
 
     def read(self, octets: int) -> bytes:
         """Read the given number of bytes from the switch, or fewer if the session ends.

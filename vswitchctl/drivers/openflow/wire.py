@@ -124,6 +124,11 @@ def group_stats_request(xid: int) -> bytes:
     return _serialize(xid, parser.OFPGroupStatsRequest(_PROTOCOL, flags=0, group_id=ofp.OFPG_ALL))
 
 
+def group_request(xid: int) -> bytes:
+    """Request the buckets of every group."""
+    return _serialize(xid, parser.OFPGroupDescStatsRequest(_PROTOCOL))
+
+
 def meter_request(xid: int) -> bytes:
     """Request the configuration of every meter."""
     return _serialize(xid, parser.OFPMeterConfigStatsRequest(_PROTOCOL))

@@ -29,6 +29,7 @@ class FlowQuery:
     - `rule` is a rule number within the selected ACL or topology object.
     - `cookie` is a number, optionally followed by '/MASK'.
     - `match` lists 'field=value' pairs. A flow is listed if it could match a packet with these values.
+    - `has` lists the fields that a flow must match on. Each has the name that FlowView shows.
     - `packet` describes a complete packet in the syntax of ovs-fields(7). The flows that it hits are listed.
     - With source=diff, `packet` also lists the flows that a higher priority shadows.
     - `sort` sets the order. The value 'table' sorts by table, priority and match.
@@ -53,3 +54,4 @@ class FlowQuery:
     limit: int | None = None
     window: float | None = None
     after: FlowPlace | None = None
+    has: tuple[str, ...] = ()

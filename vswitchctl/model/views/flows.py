@@ -10,6 +10,7 @@ from vswitchctl.model.views.common import (
     OnHost,
 )
 from vswitchctl.model.views.flow_query import FlowPlace
+from vswitchctl.model.views.flow_structure import ActionView, Value, action_list, match_fields
 
 Octets = bytes
 """An alias of the type `bytes`, for classes in which a field named `bytes` hides the built-in type."""
@@ -19,7 +20,7 @@ class FlowView(OnHost):
     """An OpenFlow flow, as the API returns it.
 
     `match` and `actions` use the syntax of ovs-ofctl(8). `words` describes the flow in plain English. By
-    default, the API returns all fields.
+    default, the API returns all fields except `match_fields` and `action_list`.
     """
 
     bridge: str = ""
@@ -33,6 +34,16 @@ class FlowView(OnHost):
     priority: int = 0
     match: str = ""
     actions: str = ""
+    match_fields: dict[str, Value] = Field(
+        default_factory=dict,
+        description=(
+            "The value of each match field, if the request has `structured`. An address, and a value with a "
+            "mask, are strings."
+        ),
+    )
+    action_list: tuple[ActionView, ...] = Field(
+        (), description="The actions as objects, if the request has `structured`."
+    )
     words: str = Field(
         "",
         description=(
@@ -96,6 +107,11 @@ class FlowView(OnHost):
     @property
     def place(self) -> FlowPlace:
         return self.bridge, self.table_id, -self.priority, self._match
+
+    def structured(self) -> FlowView:
+        """Return a copy that has the match and the actions as structured values too."""
+        values = {"match_fields": match_fields(self.match), "action_list": action_list(self.actions)}
+        return self.model_copy(update=values)
 
     def at(self, match: Octets) -> FlowView:
         """Store the flow's encoded match for use as a sort key, and return `self`."""

@@ -127,6 +127,7 @@ class BridgeView(OnHost):
     kind: Literal["bridge", "linux-bridge"]
     topology: str
     datapath: str = ""
+    dpid: str = Field("", description="The datapath ID in 16 hexadecimal digits, if the bridge is connected.")
     ports: int = 0
     flows: int = 0
     foreign_flows: int = 0

@@ -1,0 +1,218 @@
+"""Programs read a real switch through /flows, the routes of ofctl_rest and the Python client."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from tests.support import documents
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import until_pinged
+from vswitchctl.client import Client
+from vswitchctl.errors import InvalidTopology, UserError
+from vswitchctl.topology import TopologyBuilder
+
+TOPOLOGY = """
+name: read
+tenants: {red: {}}
+networks: {lan: {subnets: [10.1.0.0/24], gateway: 10.1.0.254}}
+routers: {r: {networks: [lan]}}
+qos: {slow: {max_rate: 10mbit}}
+acls: {web: [{direction: in, action: allow, protocol: tcp, ports: [80]}]}
+nodes:
+  br0: {kind: bridge}
+  web: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: 10.1.0.1/24, acls: web}}}
+  pc: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: 10.1.0.2/24, qos: slow}}}
+"""
+
+DURATION = "duration_sec duration_nsec"
+KEYS = {
+    "flow": f"length table_id {DURATION} priority idle_timeout hard_timeout flags cookie packet_count "
+    "byte_count match actions",
+    "aggregateflow": "packet_count byte_count flow_count",
+    "table": "table_id active_count lookup_count matched_count",
+    "tablefeatures": "table_id name metadata_match metadata_write config max_entries properties",
+    "port": "port_no rx_packets tx_packets rx_bytes tx_bytes rx_dropped tx_dropped rx_errors tx_errors "
+    f"rx_frame_err rx_over_err rx_crc_err collisions {DURATION}",
+    "portdesc": "port_no hw_addr name config state curr advertised supported peer curr_speed max_speed",
+    "queue": f"port_no queue_id tx_bytes tx_packets tx_errors {DURATION}",
+    "queueconfig": "port queues",
+    "group": f"length group_id ref_count packet_count byte_count {DURATION} bucket_stats",
+    "groupdesc": "type group_id buckets",
+    "groupfeatures": "types capabilities max_groups actions",
+    "meter": f"meter_id len flow_count packet_in_count byte_in_count {DURATION} band_stats",
+    "meterconfig": "flags meter_id bands",
+    "meterfeatures": "max_meter band_types capabilities max_bands max_color",
+    "role": "role generation_id",
+}
+"""The keys that Ryu's documentation of ofctl_rest gives for OpenFlow 1.3."""
+
+
+class Stats:
+    def __init__(self, stack: Stack, http: httpx.Client) -> None:
+        self.stack = stack
+        self.http = http
+        self.dpid = int(stack.vsctl("get", "bridge", "br0", "datapath_id").strip('"\n'), 16)
+
+    def read(self, kind: str, rest: str = "", **wanted: Any) -> Any:
+        url = f"http://localhost/stats/{kind}/{self.dpid}{rest}"
+        reply = self.http.post(url, json=wanted) if wanted else self.http.get(url)
+        assert reply.status_code == 200, reply.text
+        return reply.json()[str(self.dpid)]
+
+    def numbers(self, pattern: str, command: str, *arguments: str) -> list[int]:
+        text = self.stack.ofctl(command, "br0", *arguments)
+        return sorted(int(number, 0) for number in re.findall(pattern, text))
+
+
+@pytest.fixture(scope="module")
+def stats(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stats]:
+    """A bridge with an ACL, a router and a meter, and with a flow, a group and a queue of another program."""
+    file = tmp_path_factory.mktemp("read") / "read.yaml"
+    file.write_text(TOPOLOGY)
+    shared.apply(file)
+    until_pinged("web", "10.1.0.2", "the counters have packets")
+    shared.ofctl("add-group", "br0", "group_id=7,type=ff,bucket=watch_port:5,output:5")
+    shared.ofctl(
+        "add-flow", "br0", "cookie=9,table=200,tcp,tp_dst=80,priority=7,actions=group:7,goto_table:201"
+    )
+    run("ip", "link", "add", "queued", "up", "type", "veth", "peer", "name", "queued-far")
+    port = "add-port br0 queued -- set interface queued ofport_request=5 -- set port queued qos=@qos"
+    queue = "--id=@qos create qos type=linux-htb queues:1=@one -- --id=@one create queue dscp=0"
+    shared.vsctl(*port.split(), "--", *queue.split())
+    with shared.http() as http:
+        yield Stats(shared, http)
+    qos = shared.vsctl("get", "port", "queued", "qos").strip()
+    queue = shared.vsctl("get", "qos", qos, "queues:1").strip()
+    shared.vsctl("del-port", "queued")
+    shared.vsctl("destroy", "qos", qos, "--", "destroy", "queue", queue)
+    run("ip", "link", "delete", "queued")
+
+
+@pytest.mark.parametrize("kind", KEYS)
+def test_a_route_has_the_documented_keys(stats: Stats, kind: str) -> None:
+    assert {frozenset(entry) for entry in stats.read(kind)} == {frozenset(KEYS[kind].split())}
+
+
+def test_the_flows_agree_with_ovs_ofctl(stats: Stats) -> None:
+    flows = stats.read("flow")
+    assert sorted(flow["cookie"] for flow in flows) == stats.numbers(r"cookie=(\w+), d", "dump-flows")
+    assert sorted(flow["table_id"] for flow in flows) == stats.numbers(r"table=(\d+), n", "dump-flows")
+    assert stats.read("aggregateflow")[0]["flow_count"] == len(flows)
+    assert sum(table["active_count"] for table in stats.read("table")) == len(flows)
+    match = {"dl_type": 2048, "nw_proto": 6, "tp_dst": 80}
+    (rule,) = stats.read("flow", match=match)
+    assert rule["match"].items() >= match.items()
+    assert [rule["priority"]] == stats.numbers(r"priority=(\d+)", "dump-flows", "tcp,tp_dst=80")
+    (table,) = stats.numbers(r"goto_table:(\d+)", "dump-flows", "tcp,tp_dst=80")
+    assert rule["actions"] == ["GROUP:7", f"GOTO_TABLE:{table}"]
+    assert stats.read("aggregateflow", match=match)[0]["flow_count"] == 1
+    for key in ("table_id", "priority", "cookie"):
+        selected = stats.read("flow", **{key: rule[key], "cookie_mask": 2**64 - 1 if key == "cookie" else 0})
+        assert len(selected) == sum(flow[key] == rule[key] for flow in flows)
+    assert [flow["table_id"] for flow in stats.read("flow", out_group=7)] == [200]
+
+
+def test_the_other_routes_agree_with_ovs_ofctl(stats: Stats) -> None:
+    def values(kind: str, key: str) -> list[Any]:
+        return sorted(entry[key] for entry in stats.read(kind))
+
+    assert stats.http.get("http://localhost/stats/switches").json() == [stats.dpid]
+    assert f"Software: {stats.read('desc')['sw_desc']}" in stats.stack.ofctl("dump-desc", "br0")
+    before = stats.numbers(r"rx pkts=(\d+)", "dump-ports")
+    received = values("port", "rx_packets")
+    assert 0 < sum(before) <= sum(received) <= sum(stats.numbers(r"rx pkts=(\d+)", "dump-ports"))
+    assert [port["port_no"] for port in stats.read("port", "/LOCAL")] == ["LOCAL"]
+    (port,) = stats.read("portdesc", "/5")
+    assert f"5(queued): addr:{port['hw_addr']}" in stats.stack.ofctl("dump-ports-desc", "br0")
+    assert port["curr_speed"] // 1000 in stats.numbers(r"speed: (\d+)", "dump-ports-desc")
+    assert values("queue", "queue_id") == stats.numbers(r"queue (\d+):", "queue-stats")
+    assert [queue["port_no"] for queue in stats.read("queue", "/ALL/1")] == [5]
+    (configured,) = stats.read("queueconfig", "/5")
+    queues = sorted(queue["queue_id"] for queue in configured["queues"])
+    assert queues == stats.numbers(r"queue (\d+):", "queue-get-config", "5")
+    meters = [meter["meter_id"] for meter in stats.read("meter") if meter["meter_id"] != "CONTROLLER"]
+    assert sorted(meters) == stats.numbers(r"meter=(\d+)", "dump-meters")
+    rates = sorted(meter["bands"][0]["rate"] for meter in stats.read("meterconfig"))
+    assert rates == stats.numbers(r"rate=(\d+)", "dump-meters")
+    assert values("meterfeatures", "max_meter") == stats.numbers(r"max_meter:(\d+)", "meter-features")
+    assert values("group", "group_id") == stats.numbers(r"group_id=(\d+)", "dump-group-stats")
+    (group,) = stats.read("groupdesc")
+    assert (group["type"], group["buckets"][0]["actions"]) == ("FF", ["OUTPUT:5"])
+    most = stats.read("groupfeatures")[0]["max_groups"][0]["ALL"]
+    assert most in stats.numbers(r"max_groups=(\w+)", "dump-group-features")
+    entries = stats.read("tablefeatures")[0]["max_entries"]
+    assert entries in stats.numbers(r"max_entries=(\d+)", "dump-table-features")
+
+
+@pytest.mark.parametrize(
+    ("request_line", "body", "status", "text"),
+    [
+        ("POST flowentry/add", '{"dpid": 1}', 405, "topology"),
+        ("DELETE flowentry/clear/DPID", "", 405, "topology"),
+        ("POST flow/DPID", '{"tabel_id": 1}', 400, "tabel_id"),
+        ("POST flow/DPID", '{"match": {"nw_dest": "10.0.0.1"}}', 400, "nw_dest"),
+        ("POST flow/DPID", '{"match": {"nw_dst": "10.0.0.1"}}', 400, "prerequisites"),
+        ("POST flow/DPID", '{"table_id": 999}', 400, "invalid"),
+        ("POST flow/DPID", "{", 400, "invalid"),
+        ("GET flows/DPID", "", 404, "aggregateflow"),
+        ("GET flow/1", "", 404, "/stats/switches"),
+        ("GET port/DPID/x", "", 400, "number"),
+    ],
+)
+def test_a_wrong_request_is_refused(
+    stats: Stats, request_line: str, body: str, status: int, text: str
+) -> None:
+    method, path = request_line.replace("DPID", str(stats.dpid)).split()
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    reply = stats.http.request(method, f"http://localhost/stats/{path}", content=body, headers=form)
+    assert (reply.status_code, text in reply.text) == (status, True), reply.text
+
+
+def test_the_client_reads_structured_values(stats: Stats) -> None:
+    with Client(socket=stats.stack.run_dir / "api.sock") as client:
+        rules = client.flows(has=["ct_tp_dst"], match=["ct_tp_dst=80"])
+        matched = {(rule.match_fields["ct_tp_dst"], rule.match_fields["dl_type"]) for rule in rules}
+        assert matched == {(80, 0x0800), (80, 0x86DD)}
+        actions = [action for flow in client.flows() for action in flow.action_list]
+        assert not {action.type for action in actions} & {"unknown", "action", "instruction"}
+        assert any(action.type == "ct" and "commit" in action.arguments for action in actions)
+        (group,) = client.groups("br0")
+        (bucket,) = group.buckets
+        assert (group.number, group.type, bucket.watch_port, bucket.actions[0].value) == (7, "ff", 5, 5)
+        assert {port.peer for port in client.port_counters() if port.rx_packets} == {"web:eth0", "pc:eth0"}
+        assert [int(bridge.dpid, 16) for bridge in client.bridges()] == [stats.dpid]
+        with pytest.raises(UserError, match="tcp_dst"):
+            client.flows(has=["tcp_dts"])
+        with pytest.raises(UserError, match="protocl"):
+            client.trace("web", "pc", protocl="tcp")
+        with pytest.raises(InvalidTopology):
+            client.apply(TopologyBuilder("bad").linux_bridge("lb", network="none"))
+    assert "match_fields" not in stats.stack.get("/flows?limit=1")[0]
+
+
+def test_the_script_of_the_guide_reads_the_rule(stats: Stats) -> None:
+    (block,) = documents.blocks("sh", "docs/how-to/query-flows.md")
+    script = block.text.replace("/run/vswitchctl/", f"{stats.stack.run_dir}/")
+    assert '"nw_proto": 6' in run("sh", "-ec", script)
+
+
+def test_the_program_of_the_guide_builds_a_ring(shared: Stack, tmp_path: Path) -> None:
+    (block,) = documents.blocks("python", "docs/how-to/automate-with-python.md")
+    command = [sys.executable, "-c", block.text]
+    done = subprocess.run(command, env=shared.env, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "h1:eth0 reaches h2:eth0" in done.stdout
+    assert done.stdout.count("in-sync []") == 5
+    until_pinged("h1", "10.0.0.2", "the ring carries packets")
+    with Client(socket=shared.run_dir / "api.sock") as client:
+        client.destroy("ring")
+    assert "s1" not in shared.vsctl("list-br")

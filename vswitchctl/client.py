@@ -1,0 +1,175 @@
+"""The Python client of vswitchctl. docs/how-to/automate-with-python.md shows how to use it.
+
+Its methods return the objects of the REST API, and raise the classes of `vswitchctl.errors`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
+
+from vswitchctl.cli.common import client as command_line
+from vswitchctl.cli.common.remote import Remote
+from vswitchctl.cli.reconnect import Reconnect
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Link, Topology, link_name
+from vswitchctl.model.views.common import Status, View
+from vswitchctl.model.views.events import EventView
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.inventory import BridgeView
+from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.trace import TraceRequest, TraceView
+from vswitchctl.model.views.verify import VerifyRequest, VerifyView
+from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.settings import Settings
+from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx
+
+if TYPE_CHECKING:
+    import networkx as nx
+
+__all__ = ["Client"]
+
+Source: TypeAlias = "TopologyBuilder | Topology | nx.Graph | Path | str"
+"""A topology, or the path of its file."""
+
+V = TypeVar("V", bound=View)
+
+WAIT = scaled(120.0)
+
+
+class Client:
+    """A client of one daemon, which answers for all hosts of its cluster. Use it in a `with` block."""
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        token_file: Path | str | None = None,
+        ca_file: Path | str | None = None,
+        socket: Path | str | None = None,
+    ) -> None:
+        """Use the daemon at https://HOST:PORT, or else the Unix socket of this host's daemon."""
+        daemon: Path | Remote
+        if url is None and not token_file and not ca_file:
+            daemon = Path(socket or Settings().api_socket)
+        elif url is not None and socket is None:
+            daemon = Remote(url, Path(token_file) if token_file else None, Path(ca_file) if ca_file else None)
+        else:
+            raise UserError(
+                "the client needs either a socket, or a URL with a token", "give only one of them"
+            )
+        self._missing: dict[str, str] = {}
+        self._cleanup = ExitStack()
+        self._api = self._cleanup.enter_context(command_line.Client(daemon, missing=self._missing))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._cleanup.close()
+
+    def plan(self, topology: Source) -> PlanView:
+        """Return what `apply` would change, including its effect on traffic."""
+        with self._all_hosts():
+            return self._api.plan(_document(topology), impact=True)
+
+    def apply(
+        self, topology: Source, *, expected_generation: int | None = None, wait: float = WAIT
+    ) -> OperationView:
+        """Apply a topology without asking, and wait until all hosts have configured it."""
+        document = _document(topology)
+        return _finished(self._api.apply(document, expected_generation=expected_generation, wait=wait))
+
+    def destroy(self, name: str, *, wait: float = WAIT) -> OperationView:
+        """Delete a topology, and wait until all hosts have removed it."""
+        return _finished(self._api.destroy(name, wait=wait))
+
+    def flows(self, **filters: Any) -> tuple[FlowView, ...]:
+        """Return flows with their counters. The filters are the parameters of GET /flows."""
+        return self._list("/flows", FlowView, structured=True, **filters)
+
+    def groups(self, bridge: str | None = None) -> tuple[FlowGroupView, ...]:
+        return self._list("/flows/groups", FlowGroupView, bridge=bridge)
+
+    def port_counters(self, bridge: str | None = None) -> tuple[PortCountersView, ...]:
+        return self._list("/flows/ports", PortCountersView, bridge=bridge)
+
+    def bridges(self) -> tuple[BridgeView, ...]:
+        return self._list("/bridges", BridgeView)
+
+    def trace(self, source: str, to: str | None = None, **packet: Any) -> TraceView:
+        """Trace a packet and its reply. The keywords are the fields of POST /trace, such as `port`."""
+        unknown = sorted(packet.keys() - TraceRequest.model_fields.keys())
+        if unknown:
+            known = ", ".join(TraceRequest.model_fields)
+            raise UserError(f"a trace has no field '{unknown[0]}'", f"use one of these: {known}")
+        return self._api.one("POST", "/trace", TraceView, TraceRequest(source=source, to=to, **packet))
+
+    def verify(self, name: str, *, source: str | None = None, to: str | None = None) -> VerifyView:
+        """Compare the installed flows with a topology. The result's `holds` says whether they agree."""
+        *_, last = self._api.verify(VerifyRequest(topology=name, source=source, to=to))
+        assert last.result is not None  # noqa: S101 - The command line's client raises without a result.
+        return last.result
+
+    def events(self, *, topology: str | None = None, kinds: Sequence[str] = ()) -> Iterator[EventView]:
+        """Yield the recent events of the daemon's host and then each new one, even after a restart."""
+        return self._api.follow({"topology": topology, "kind": kinds}, Reconnect())
+
+    def graph(self, name: str) -> nx.MultiGraph:
+        """Return the applied topology, in which each edge has a `status`, a `reason` and `faults`.
+
+        `faults` has the reasons of the health faults that concern the link or one of its ends.
+        """
+        with self._all_hosts():
+            detail = self._api.topology(name)
+            faults = [fault for fault in self._api.faults() if fault.topology == name]
+        states = {state.entity: state for state in detail.entities}
+        graph = to_networkx(detail.document)
+        for *_, edge in graph.edges(data=True):
+            link = Section.LINKS.id(link_name(Link(ends=edge["ends"])))
+            state = states.get(link)
+            edge["status"] = (state.status if state else Status.PENDING).value
+            edge["reason"] = state.reason if state else ""
+            parts = {link, *map(Section.NODES.id, edge["ends"]), *map(Section.INTERFACES.id, edge["ends"])}
+            edge["faults"] = [fault.reason for fault in faults if fault.entity in parts]
+        return graph
+
+    def _list(self, path: str, kind: type[V], **query: Any) -> tuple[V, ...]:
+        with self._all_hosts():
+            return self._api.list(path, kind, **query)
+
+    @contextmanager
+    def _all_hosts(self) -> Iterator[None]:
+        """Raise Unreachable instead of returning a result that lacks a host."""
+        self._missing.clear()
+        yield
+        if self._missing:
+            reasons = "; ".join(f"{host}: {reason}" for host, reason in self._missing.items())
+            raise Unreachable(f"some hosts did not reply ({reasons})", "run: vswitchctl status")
+
+
+def _document(source: Source) -> TopologyDocument:
+    if isinstance(source, Topology):
+        return TopologyDocument(topology=source)
+    if isinstance(source, TopologyBuilder):
+        document = source.document()
+    elif isinstance(source, Path | str):
+        document = load(Path(source))
+    else:
+        document = load_networkx(source)
+    return TopologyDocument(topology=document.require(), sources=document.sources)
+
+
+def _finished(operation: OperationView) -> OperationView:
+    if operation.state is not OperationState.DONE:
+        raise Unreachable(
+            f"the change of topology '{operation.topology}' is stored, but not all hosts have finished it",
+            f"to follow it, run: vswitchctl show topology {operation.topology}",
+        )
+    return operation

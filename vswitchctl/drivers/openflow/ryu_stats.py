@@ -1,0 +1,242 @@
+"""Read a bridge in the JSON shapes that Ryu's ofctl_rest has for OpenFlow 1.3.
+
+os-ken's `ofctl` modules produce the shapes. Most replies of the daemon's OpenFlow 1.4 sessions have the
+layout of version 1.3, except that ports and queues keep some fields in properties (OpenFlow 1.4.1 appendix
+B.14.1).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from struct import Struct
+from types import SimpleNamespace
+from typing import Any
+
+from os_ken.lib import ofctl_v1_3, ofctl_v1_4
+from os_ken.lib.ofctl_utils import str_to_int
+from os_ken.ofproto import ofproto_v1_3 as ofp
+from os_ken.ofproto import ofproto_v1_3_parser as parser
+from os_ken.ofproto import ofproto_v1_4, ofproto_v1_4_parser
+
+from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT, Channel
+from vswitchctl.drivers.openflow.dump_portions import (
+    Portion,
+    count_flows,
+    portions,
+    request_portions,
+    split_tables,
+)
+from vswitchctl.drivers.openflow.observed import MalformedReplyError, records
+from vswitchctl.drivers.openflow.program import error_text
+from vswitchctl.drivers.openflow.session import PROTOCOL_ERRORS
+from vswitchctl.drivers.openflow.wire import VERSION, MessageType, message
+from vswitchctl.errors import ApplyError, NotFound, UserError
+from vswitchctl.model.views.switch_stats import StatsFilter
+from vswitchctl.runtime.memo import function_cache
+
+Entry = dict[str, Any]
+
+_PROTOCOL = SimpleNamespace(ofproto=ofp, ofproto_parser=parser)
+"""os-ken's ProtocolDesc refuses version 1.3 in a process whose sessions use only version 1.4."""
+
+_FLOW = Struct(">HBxIIHHHH4xQQQ2xH")
+"""The start of ofp_flow_stats, up to the length of its match."""
+_FLOW_KEYS = (
+    "length", "table_id", "duration_sec", "duration_nsec", "priority", "idle_timeout", "hard_timeout",
+    "flags", "cookie", "packet_count", "byte_count",
+)  # fmt: skip
+_FLOW_REQUEST = Struct(">HH4xB3xII4xQQ")
+_TLV = Struct(">HH")
+
+
+class _Datapath:
+    """Stands in for os-ken's Datapath, and answers each request of an `ofctl` function at once."""
+
+    id = 0
+
+    def __init__(self, channel: Channel, version: int) -> None:
+        self.ofproto = ofproto_v1_4 if version == VERSION else ofp
+        self.ofproto_parser = ofproto_v1_4_parser if version == VERSION else parser
+        self._channel = channel
+        self._waiters: dict[int, dict[int, Any]] = {}
+
+    def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(self, self._waiters, *arguments)[str(self.id)]
+
+    def set_xid(self, request: Any) -> None:
+        request.set_xid(self._channel.reserve(1).start)
+
+    def send_msg(self, request: Any) -> None:
+        done, replies = self._waiters[self.id].pop(request.xid)
+        request.serialize()
+        self._channel.send([bytes([VERSION]) + request.buf[1:]])
+        for kind, xid, data in self._channel.replies(request.xid, REPLY_TIMEOUT):
+            if kind == MessageType.ERROR:
+                raise UserError(f"bridge '{self._channel.bridge}' refused the request: {error_text(data)}")
+            version = self.ofproto.OFP_VERSION
+            try:
+                replies.append(self.ofproto_parser.msg_parser(self, version, kind, len(data), xid, data))
+            except PROTOCOL_ERRORS as error:
+                raise MalformedReplyError(str(error)) from error
+        done.set()
+
+
+_UNCHANGED = {
+    "desc": (ofctl_v1_3.get_desc_stats, 0),
+    "table": (ofctl_v1_3.get_table_stats, 0),
+    "tablefeatures": (ofctl_v1_3.get_table_features, 0),
+    "meter": (ofctl_v1_3.get_meter_stats, 1),
+    "meterconfig": (ofctl_v1_3.get_meter_config, 1),
+    "meterfeatures": (ofctl_v1_3.get_meter_features, 0),
+    "group": (ofctl_v1_3.get_group_stats, 1),
+    "groupdesc": (ofctl_v1_3.get_group_desc, 0),
+    "groupfeatures": (ofctl_v1_3.get_group_features, 0),
+    "role": (ofctl_v1_3.get_role, 0),
+}
+"""The function for each kind whose layout is the same in both versions, and how many numbers it takes."""
+
+_WITH_PROPERTIES = {
+    "port": (ofctl_v1_4.get_port_stats, 1),
+    "portdesc": (ofctl_v1_4.get_port_desc, 0),
+    "queue": (ofctl_v1_4.get_queue_stats, 2),
+    "queueconfig": (ofctl_v1_4.get_queue_desc, 1),
+}
+
+_SELECTED_AFTERWARDS = {"groupdesc": "group_id", "portdesc": "port_no"}
+"""Only OpenFlow 1.5 can request one of these entries by its number."""
+
+
+def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> Any:
+    """Return what /stats/KIND has for a bridge. `numbers` selects a port, a queue, a meter or a group."""
+    functions = _UNCHANGED | _WITH_PROPERTIES
+    if kind not in functions:
+        known = ", ".join(sorted([*functions, "switches", "flow", "aggregateflow"]))
+        raise NotFound(f"OpenFlow 1.3 has no statistics named '{kind}'", f"use one of these: {known}")
+    function, most = functions[kind]
+    key = _SELECTED_AFTERWARDS.get(kind)
+    if len(numbers) > (1 if key else most):
+        raise NotFound(f"the path has too many parts for /stats/{kind}", "remove the last part")
+    version = ofp.OFP_VERSION if kind in _UNCHANGED else VERSION
+    result = _Datapath(channel, version).call(function, *numbers[:most])
+    if kind == "queueconfig":
+        return _queues_by_port(result)
+    if kind in _WITH_PROPERTIES:
+        result = [_without_properties(entry) for entry in result]
+    if key and numbers and numbers[0] is not None:
+        result = [entry for entry in result if entry[key] == numbers[0]]
+    return result
+
+
+def _without_properties(entry: Entry) -> Entry:
+    for part in entry.pop("properties"):
+        if part["type"] == "ETHERNET":
+            entry |= part
+    return {key: value for key, value in entry.items() if key not in ("type", "length")}
+
+
+def _queues_by_port(queues: list[Entry]) -> list[Entry]:
+    ports: dict[int, list[Entry]] = {}
+    for queue in queues:
+        port = queue["port_no"]
+        rates = [{"property": part["type"], "rate": part["rate"]} for part in queue["properties"]]
+        ports.setdefault(port, []).append({"port": port, "queue_id": queue["queue_id"], "properties": rates})
+    return [{"port": port, "queues": entries} for port, entries in ports.items()]
+
+
+class FlowSelection:
+    """Reads the flows that pass a filter. The constructor raises UserError if the filter is invalid."""
+
+    def __init__(self, wanted: StatsFilter) -> None:
+        self._wanted = wanted
+        numbers = ofctl_v1_3.UTIL
+        self._match = bytearray()
+        try:
+            match = ofctl_v1_3.to_match(_PROTOCOL, dict(wanted.match))
+            match.serialize(self._match, 0)
+            self._priority = str_to_int(wanted.priority)
+            self._port = numbers.ofp_port_from_user(wanted.out_port)
+            self._group = numbers.ofp_group_from_user(wanted.out_group)
+            mask = str_to_int(wanted.cookie_mask)
+            table = numbers.ofp_table_from_user(wanted.table_id)
+            self._whole = Portion(table, str_to_int(wanted.cookie) & mask, mask)
+            self._request(0, *self._whole)
+        except Exception as error:  # The converters of os-ken and netaddr share no base class.
+            raise UserError(
+                f"the filter has an invalid value: {error}", "write each value as ofctl_rest expects it"
+            ) from error
+        if len(match.items()) != len(wanted.match):  # os-ken skips an unknown field.
+            raise UserError(
+                f"one of these match fields is unknown or given twice: {', '.join(wanted.match)}",
+                "use the field names of OpenFlow 1.3, such as in_port, eth_type and ipv4_dst",
+            )
+
+    def _request(self, xid: int, table: int, cookie: int, mask: int) -> bytes:
+        head = _FLOW_REQUEST.pack(ofp.OFPMP_FLOW, 0, table, self._port, self._group, cookie, mask)
+        return message(MessageType.MULTIPART_REQUEST, xid, head + self._match)
+
+    def aggregate(self, channel: Channel) -> Any:
+        if self._priority >= 0:
+            raise UserError("aggregateflow cannot filter by priority", "use /stats/flow instead")
+        datapath = _Datapath(channel, ofp.OFP_VERSION)
+        return datapath.call(ofctl_v1_3.get_aggregate_flow_stats, self._wanted.model_dump())
+
+    def flows(self, channel: Channel) -> Iterator[Entry]:
+        """Read the flows at once, and return an iterator that converts them without the channel."""
+        table, cookie, mask = self._whole
+        counts = count_flows(channel, REPLY_TIMEOUT)
+        wanted = []
+        for part in portions(counts) if table == ofp.OFPTT_ALL else split_tables(counts, [table]):
+            if not (part.cookie ^ cookie) & part.mask & mask:
+                wanted.append(Portion(part.table, part.cookie | cookie, part.mask | mask))
+        try:
+            bodies = list(request_portions(channel, wanted, REPLY_TIMEOUT, self._request))
+        except ApplyError as error:
+            raise UserError(error.message, "give each field its prerequisites, such as eth_type") from error
+        return self._convert(bodies)
+
+    def _convert(self, bodies: list[bytes]) -> Iterator[Entry]:
+        for body in bodies:
+            for start, end, (*values, match_length) in records(body, _FLOW, "ofp_flow_stats"):
+                flow = dict(zip(_FLOW_KEYS, values, strict=True))
+                if self._priority < 0 or flow["priority"] == self._priority:
+                    match_start = start + _FLOW.size - _TLV.size
+                    flow["match"] = _match(body[start + _FLOW.size : match_start + match_length])
+                    flow["actions"] = _actions(body[match_start + (match_length + 7 & ~7) : end])
+                    yield flow
+
+
+def _match(data: bytes) -> Entry:
+    """Convert a match field by field, because os-ken is slow and many flows share a field."""
+    fields: Entry = {}
+    while len(data) >= _TLV.size:
+        end = _TLV.size + data[3]
+        fields |= _match_field(data[:end])
+        data = data[end:]
+    return fields
+
+
+@function_cache(maxsize=4096)
+def _match_field(field: bytes) -> Entry:
+    match = parser.OFPMatch.parser(_TLV.pack(ofp.OFPMT_OXM, _TLV.size + len(field)) + field, 0)
+    return dict(ofctl_v1_3.match_to_str(match))
+
+
+@function_cache(maxsize=4096)
+def _actions(instructions: bytes) -> list[Any]:
+    texts = []
+    for start, end, (kind, _) in records(instructions, _TLV, "ofp_instruction", 1):
+        instruction = instructions[start:end]
+        if kind != ofp.OFPIT_APPLY_ACTIONS:
+            texts += ofctl_v1_3.actions_to_str([parser.OFPInstruction.parser(instruction, 0)])
+            continue
+        actions = instruction[ofp.OFP_INSTRUCTION_ACTIONS_SIZE :]
+        texts += [_action(actions[first:last]) for first, last, _ in records(actions, _TLV, "ofp_action", 1)]
+    return texts
+
+
+@function_cache(maxsize=4096)
+def _action(action: bytes) -> str:
+    try:
+        return str(ofctl_v1_3.action_to_str(parser.OFPAction.parser(action, 0)))
+    except PROTOCOL_ERRORS:  # os-ken does not know every extension of Open vSwitch.
+        return "UNKNOWN"
