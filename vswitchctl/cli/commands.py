@@ -75,6 +75,7 @@ SECTIONS: Final = {
     },
     "Other commands": {
         "lab": "lab",
+        "app": "app",
         "completion": "completion",
         "version": "info",
         "help": "help",

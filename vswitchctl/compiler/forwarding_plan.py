@@ -39,6 +39,7 @@ from vswitchctl.topology.graph.paths import (
     network_shape,
     wires,
 )
+from vswitchctl.topology.queries.controllers import seen_from_managed_bridges
 
 
 class Site(NamedTuple):
@@ -53,7 +54,8 @@ class Site(NamedTuple):
 
 @step(host_layout, host_wiring, VNIS, compare=True)
 def _site(layout: Topology, wiring: Wiring, vnis: Mapping[str, int]) -> Site:
-    return Site(frozenset(name for name in wiring.ovs.bridges if name in layout.nodes), vnis)
+    managed = (name for name, spec in wiring.ovs.bridges.items() if not spec.controller)
+    return Site(frozenset(name for name in managed if name in layout.nodes), vnis)
 
 
 _migration_bridges = Step(find_migration_bridges, host_layout, host_wiring, FORMER_BRIDGES, compare=True)
@@ -104,10 +106,14 @@ def _learning_endpoints(endpoints: Mapping[str, Endpoint]) -> dict[str, Endpoint
 @step(routing_layout, _learning_endpoints, compare=True)
 def networks_that_learn(layout: Topology, endpoints: Mapping[str, Endpoint]) -> frozenset[str]:
     """Return the networks in which a port on any host learns MAC addresses."""
-    return learning_networks(layout) | {endpoint.interface.network for endpoint in endpoints.values()}
+    return learning_networks(seen_from_managed_bridges(layout)) | {
+        endpoint.interface.network for endpoint in endpoints.values()
+    }
 
 
-_learn_limits = Step(network_limits, routing_layout, _learning_endpoints)
+@step(routing_layout, _learning_endpoints)
+def _learn_limits(layout: Topology, endpoints: Mapping[str, Endpoint]) -> Mapping[str, int]:
+    return network_limits(seen_from_managed_bridges(layout), endpoints)
 
 
 class ForwardingPlan:
@@ -128,7 +134,7 @@ class ForwardingPlan:
         tags: Mapping[str, int],
         site: Site,
     ) -> None:
-        self.topology = topology
+        self.topology = seen_from_managed_bridges(topology)
         self.ends = ends
         self.tags = tags
         self.site = site

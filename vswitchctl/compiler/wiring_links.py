@@ -12,7 +12,7 @@ from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
 from vswitchctl.compiler.wiring_uplinks import add_uplink
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name
-from vswitchctl.model.document.nodes import has_own_namespace
+from vswitchctl.model.document.nodes import has_own_namespace, is_managed_bridge
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.resources import (
@@ -44,6 +44,7 @@ def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
     """Return how a link is implemented: as 'veth', 'patch', 'uplink', 'tap' or 'vlan'.
 
     A namespace's VLAN interface is a veth device, so that the 8021q kernel module is not needed.
+    A bridge with a user's controller has only veth links, which carry no metadata and have a link state.
     """
     first, second = (topology.nodes[split_end(end).node] for end in link.ends)
     if link.kind == "vlan":
@@ -55,8 +56,8 @@ def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
     if link.kind != "auto":
         return link.kind
     same_datapath = (
-        isinstance(first, Bridge)
-        and isinstance(second, Bridge)
+        is_managed_bridge(first)
+        and is_managed_bridge(second)
         and datapath_type(first, facts) == datapath_type(second, facts)
     )
     return "patch" if same_datapath else "veth"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ipaddress import ip_network
 
 from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
+from vswitchctl.model.document.controllers import switch_target
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.entity_id import Section
@@ -28,7 +29,13 @@ def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
         _add_namespace(builder, name, node, owner)
     elif isinstance(node, Bridge):
         listens = parse_server_address(node.openflow).passive if node.openflow is not None else ""
-        builder.ovs.bridges[name] = OvsBridgeSpec(owner, datapath_type(node, builder.facts), listens=listens)
+        builder.ovs.bridges[name] = OvsBridgeSpec(
+            owner,
+            datapath_type(node, builder.facts),
+            listens=listens,
+            controller=switch_target(node.controller or ""),
+            dpid=node.dpid or 0,
+        )
     elif isinstance(node, LinuxBridge):
         _add_linux_bridge(builder, name, node, owner)
 

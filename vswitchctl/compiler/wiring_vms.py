@@ -97,6 +97,7 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
     builder.vlans = {}
     for link, owner in fixed.vlan_links:
         _add_vlan(builder, link, owner)
+    builder.number_ports()
     return Wiring(
         builder.netlink,
         builder.ovs,

@@ -16,6 +16,7 @@ from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.planning.cluster_progress import ClusterOperations
+from vswitchctl.planning.controller_access import guarding_controllers
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, NodeRequest
 from vswitchctl.text.plurals import counted
@@ -77,7 +78,8 @@ class TopologyWriter:
     def _write(self, request: ChangeRequest, **options: Any) -> OperationView:
         """Store a change, and return an operation that tracks it. `TopologyWrite` has the options."""
         size = count_of(request.document.topology) if isinstance(request, DocumentRequest) else None
-        write = TopologyWrite(request.name, partial(self._planner.prepare, request), size, **options)
+        prepare = guarding_controllers(partial(self._planner.prepare, request))
+        write = TopologyWrite(request.name, prepare, size, **options)
         since = self._operations.moment()
         stored = self._store.commit(write)
         kind: Final = "rollback" if write.rolled_back_to else "apply"

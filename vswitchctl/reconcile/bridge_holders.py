@@ -74,7 +74,11 @@ def find_bridge_holders(
 ) -> dict[str, BridgeHolders]:
     """Return the holder that each number of each bridge should have."""
     shared = {name: dict(_topology_holders(stored)) for name, stored in intent.items()}
-    holders = {name: dict(shared.get(spec.owner.topology, {})) for name, spec in ovs.bridges.items()}
+    holders = {
+        name: dict(shared.get(spec.owner.topology, {}))
+        for name, spec in ovs.bridges.items()
+        if not spec.controller
+    }
     interfaces = {name: interfaces_by_link(stored.topology) for name, stored in intent.items()}
 
     def holder(owner: Owner) -> Holder:

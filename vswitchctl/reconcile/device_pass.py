@@ -120,7 +120,7 @@ class DevicePass:
     def _plan(self) -> WiringPlan:
         # Read Open vSwitch before the kernel, so that a new port never seems to lack its device.
         self.ovs = self._state.ovs.read()
-        bridges = self.ovs.owned.bridges
+        bridges = {name: spec for name, spec in self.ovs.owned.bridges.items() if not spec.controller}
         self._flows.replica.read_ahead(
             [name for name in bridges if bridges[name].owner.topology in self._intent]
         )

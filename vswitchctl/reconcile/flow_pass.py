@@ -66,6 +66,7 @@ class FlowPass:
         self._handover = Handover(zones)
         self._desired = DesiredState()
         self._existing: frozenset[str] = frozenset()
+        self._controlled: set[str] = set()
         self._bridges: list[str] = []
         self._flushing = Lock()
         self._unreachable_bridges: set[str] = set()
@@ -116,7 +117,7 @@ class FlowPass:
     def _connect_bridges(self, timeout: float) -> None:
         """Wait for OpenFlow sessions with all bridges, and learn which conntrack zones they use."""
         bridges = [*self._bridges, *self._held_without_flows()]
-        self._openflow.connect(bridges)
+        self._openflow.connect([*bridges, *self._controlled])
         self.replica.keep(bridges)
         for bridge, error in self._openflow.reach_all(bridges, timeout).items():
             self._mark_unreachable(bridge, error)
@@ -174,7 +175,10 @@ class FlowPass:
 
     def _plan(self, desired: DesiredState, existing: Collection[str]) -> None:
         self._desired = desired
-        self._existing = frozenset(existing)
+        controlled = {name for name, spec in desired.ovs.bridges.items() if spec.controller}
+        self._openflow.set_passive(controlled)
+        self._controlled = controlled.intersection(existing)
+        self._existing = frozenset(existing) - controlled
         self._bridges = sorted(name for name in desired.flows if name in self._existing)
 
     def _correct(self, bridges: Collection[str]) -> None:

@@ -66,7 +66,12 @@ class FlowReplica:
         reader.shutdown(wait=False)
 
     def flows(self, bridge: str) -> ObservedFlows:
-        """Return the flows of a bridge, reading them if the cache is outdated. Raises Unreachable."""
+        """Return the flows of a bridge, reading them if the cache is outdated. Raises Unreachable.
+
+        The flows and meters of a user's controller are neither ours nor foreign, so they are left out.
+        """
+        if self._openflow.is_passive(bridge):
+            return ObservedFlows()
         prefetch = self._prefetches.pop(bridge, None)
         if prefetch is not None:
             # Ignore a failed prefetch, and fall back to reading the flows directly.
@@ -143,6 +148,8 @@ class FlowReplica:
 
         The meters are read again if the bridge has been marked as changed.
         """
+        if self._openflow.is_passive(bridge):
+            return ObservedMeters(most=self._openflow.read_meters(bridge).most)
         self.flows(bridge)
         if bridge not in self._meters:
             self._meters[bridge] = self._openflow.read_meters(bridge)

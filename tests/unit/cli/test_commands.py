@@ -285,6 +285,7 @@ WITHOUT_JSON = {
     "schema": "it prints JSON anyway",
     "lab exec": "it prints what another command does",
     "lab shell": "it is a shell",
+    "app run": "it prints what the apps log, and does not end",
     "ui": "it serves the web page, and does not end",
     "lab ui": "it serves the web page, and does not end",
 }

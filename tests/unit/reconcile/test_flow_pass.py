@@ -49,7 +49,10 @@ class Switch:
     def connect(self, bridges: Collection[str]) -> None:
         """Nothing to do."""
 
-    reach = connect
+    reach = set_passive = connect
+
+    def is_passive(self, bridge: str) -> bool:
+        return False
 
     def flush_zones(self, bridge: str, zones: Collection[int]) -> None:
         self._require()

@@ -21,7 +21,7 @@ REPLY_TIMEOUT = scaled(3.0)
 COLUMNS = {
     "Open_vSwitch": ("ovs_version", "other_config", "external_ids", "manager_options", "dpdk_initialized"),
     "Bridge": ("name", "datapath_type", "fail_mode", "controller", "external_ids", "mirrors"),
-    "Controller": ("_uuid", "target"),
+    "Controller": ("_uuid", "target", "external_ids"),
     "Manager": ("_uuid", "target"),
 }
 
@@ -127,7 +127,8 @@ def _read_conntrack_usage(appctl: Unixctl) -> tuple[int, int] | None:
 
 
 def _parse_bridge(row: Row, controllers: list[Row]) -> BridgeFact:
-    targets = _resolve_targets(row["controller"], controllers)
+    foreign = [controller for controller in controllers if _owner(controller) is None]
+    targets = _resolve_targets(row["controller"], foreign)
     return BridgeFact(
         row["name"], _owner(row), row["datapath_type"], _optional_text(row["fail_mode"]), targets
     )

@@ -18,6 +18,7 @@ from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name
 from vswitchctl.pipeline.flow_descriptions import Names
+from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
 from vswitchctl.topology.similar_names import suggest_name
@@ -99,6 +100,16 @@ class HostNames:
     def here(self) -> Mapping[str, frozenset[str]]:
         """Map each topology to the names of its nodes on this host."""
         return {name: nodes_at(stored, self.host) for name, stored in self.intent.items()}
+
+    @cached_property
+    def controlled(self) -> frozenset[str]:
+        """Return the known bridges whose flows come from a user's controller."""
+        names = set[str]()
+        for topology, stored in self.intent.items():
+            for name in controlled_bridges(stored.topology).keys() & self.bridges.keys():
+                if self.bridges[name].owner.topology == topology:
+                    names.add(name)
+        return frozenset(names)
 
     @cached_property
     def links(self) -> Mapping[Owner, Link]:

@@ -365,15 +365,21 @@ class FlowViewer:
             owner = self._learned_from(match.bridge, decoded.actions_text)
         packet_rate, byte_rate = rates(match, self.before)
         action_description = self._does(match.bridge, decoded.actions_text)
+        table = decoded.table_name
+        words = f"{match_words(decoded.match_text, names)} → {action_description}"
+        if self.names.bridges[match.bridge].controller:  # Our names for tables and registers do not apply.
+            table = str(match.flow.key[0])
+            words = f"{decoded.match_text or 'any packet'} → {decoded.actions_text}"
+            owner = None
         return FlowView(
             host=self.names.host,
             bridge=match.bridge,
-            table=decoded.table_name,
+            table=table,
             table_id=match.flow.key[0],
             priority=decoded.priority,
             match=decoded.match_text,
             actions=decoded.actions_text,
-            words=f"{match_words(decoded.match_text, names)} → {action_description}",
+            words=words,
             cookie=f"0x{decoded.cookie:016x}",
             entity=owner.text if owner is not None else "",
             rule=cookies.shown_rule(owner, number),

@@ -19,7 +19,7 @@ from vswitchctl.diagnostics.flows.query import (
     with_zero_counters,
 )
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.flow import CountedFlow, FlowKey
+from vswitchctl.model.flow import CountedFlow, FlowKey, PartedTable
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.handle import LoopHandle
@@ -77,7 +77,12 @@ class FlowService:
         names = self.names()
         selection = Selection(query, names)
         last = self._loop.snapshot().last_pass
-        bridges = [bridge for bridge in selection.bridges if bridge in last.desired.flows]
+        bridges = [
+            bridge
+            for bridge in selection.bridges
+            if bridge in last.desired.flows
+            or (names.bridges[bridge].controller and query.source == "observed")
+        ]
         earlier: Mapping[tuple[str, FlowKey], CountedFlow] = {}
         window = query.window
         if window is None and query.sort == "rate":
@@ -103,7 +108,7 @@ class FlowService:
             for bridge in bridges:
                 whole_tables = {
                     "observed": ((flow.key, flow.value) for flow in dumps.get(bridge, ())),
-                    "desired": last.desired.flows[bridge].entries(),
+                    "desired": last.desired.flows.get(bridge, PartedTable({})).entries(),
                 }
                 is_selected = selection.on(bridge, whole_tables.get(query.source))
                 pairs: Iterator[tuple[CountedFlow, Drift]]

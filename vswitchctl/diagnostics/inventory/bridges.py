@@ -28,6 +28,7 @@ def ovs_bridge_views(loop: LoopHandle, topology: str | None = None) -> Iterator[
             kind="bridge",
             topology=bridge.owner.topology,
             datapath=bridge.datapath_type,
+            controlled=bool(bridge.controller),
             ports=ports[name],
             third_party_apps=_third_party_apps(desired.flows.get(name, PartedTable({}))),
             status=status,
@@ -47,6 +48,10 @@ def _read_counts(loop: LoopHandle, bridge: str) -> dict[str, int | str]:
         switch = loop.at(bridge)
         dpid = switch.openflow.datapath_id(bridge)
         fields["dpid"] = "" if dpid is None else f"{dpid:016x}"
+        if switch.openflow.is_passive(bridge):
+            fields["flows"] = sum(switch.openflow.counters(bridge, ()).flows.values())
+            fields["foreign_groups"] = 0
+            return fields
         flows = switch.flows(bridge)
         fields["flows"] = len(flows.owned)
         fields["foreign_flows"] = len(flows.foreign)

@@ -10,6 +10,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.document.nodes import has_controller
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
 from vswitchctl.model.identifiers import split_end, split_qualified_name
@@ -98,6 +99,16 @@ class Sender:
     @cached_property
     def _ordered(self) -> tuple[str, ...]:
         return tuple(str(ip_interface(text).ip) for text in sort_virtual_ips_last(self.topology, self.end))
+
+
+def refuse_controlled(sender: Sender) -> None:
+    """Raise UserError if the sender's packets begin on a bridge of a user's controller."""
+    if has_controller(sender.topology.nodes.get(sender.bridge)):
+        raise UserError(
+            f"cannot trace the packets of '{sender.end}', because the controller of bridge '{sender.bridge}' "
+            "decides where they go",
+            f"to see the controller's flows, run: vswitchctl flows {sender.bridge}",
+        )
 
 
 def find_sender(names: HostNames, text: str) -> Sender:

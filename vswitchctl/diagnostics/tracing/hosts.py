@@ -61,6 +61,9 @@ class Hosts:
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
+        self.controlled_bridges = [
+            f"{spec.owner.topology}/{name}" for name, spec in names.bridges.items() if spec.controller
+        ]
         self.remote_bridges: list[BridgeView] = []
         """The Open vSwitch bridges that other hosts have reported so far."""
         self._owners = owners
@@ -191,11 +194,13 @@ class Hosts:
         return self.names
 
     def _load_host(self, topology: str, host: str) -> None:
-        bridges = [view for view in self._asked(host, "/bridges", BridgeView) if view.topology == topology]
+        all_bridges = self._asked(host, "/bridges", BridgeView)
+        bridges = [view for view in all_bridges if view.topology == topology]
         ports = [view for view in self._asked(host, "/ports", PortView) if view.topology == topology]
         ovs_bridges = [view.model_copy(update={"host": host}) for view in bridges if view.kind == "bridge"]
         with self._lock:
             self.remote_bridges += ovs_bridges
+            self.controlled_bridges += [f"{one.topology}/{one.name}" for one in all_bridges if one.controlled]
             self._remote_host_by_bridge |= {view.name: host for view in ovs_bridges}
             self.names = self.names.beside(build_host_names(bridges, ports))
 

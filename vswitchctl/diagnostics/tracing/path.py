@@ -323,7 +323,7 @@ class Walker:
         exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
         if self._cross_lan(output, end, fields, exit_):
             return True
-        if end not in self._names.bridges:
+        if end not in self._names.bridges or end in self._names.controlled:
             self._walk.arrive(end, exit_, fields)
             return True
         peer = self._across(output, end)

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.diagnostics.tracing.dns_names import resolve_destination
-from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
 from vswitchctl.diagnostics.tracing.exit_host import follow_through_host, with_forwarded_destination
 from vswitchctl.diagnostics.tracing.feature_hooks import (
     TracedService,
@@ -102,6 +102,7 @@ class TraceService:
         hosts.read_faults(*named_ends)
         hosts.meet(request.source)
         entry = find_entry(hosts.names, request.source, headers.pop("in_port", ""))
+        refuse_controlled(entry)
         source = with_vlan_network(entry, headers)
         _check_source_mtu(source, request.size)
         request = with_forwarded_destination(request, headers, source, self._loop.host)

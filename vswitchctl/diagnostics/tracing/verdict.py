@@ -80,6 +80,11 @@ class Judge(FlowOrigins):
         """
         reached_ends = walk.reached.keys()
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
+        handed_over = reached_ends & self.names.controlled
+        if handed_over and reached <= handed_over:
+            bridge = min(handed_over)
+            sentence = f"the packet reaches bridge {bridge}, whose controller decides where it goes"
+            return Decision("unknown", sentence, walk.reached[bridge])
         if reached:
             target = _format_endpoints(reached) if goal.anything or goal.floating else to
             sentence = f"{describe_endpoint(source.end)} reaches {target}"

@@ -127,7 +127,7 @@ def _list_endpoints(site: Site) -> Iterator[Endpoint]:
     attachments = list_attachments(topology)
     attached = wires(topology).attached
     for station in site.stations:
-        if station.is_stand_in or station.port.is_uplink or station.bypasses:
+        if station.is_stand_in or station.port.is_uplink or station.bypasses or station.controlled_bridge:
             continue
         network = station.port.network
         primary, routes = attachments[station.name]

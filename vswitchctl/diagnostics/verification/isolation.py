@@ -14,9 +14,9 @@ from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import line_of
+from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
@@ -85,11 +85,10 @@ class Isolation:
         self._lost[tenant] = self._lost.get(tenant, 0) + 1
 
     def _network(self, end: str) -> str | None:
-        """Return the network of an endpoint or a Linux bridge, or None for any other node."""
+        """Return the network of an endpoint or of a switch without our flows, or else None."""
         if end in self.implied.endpoints:
             return self.implied.endpoints[end].network
-        node = self.stored.topology.nodes.get(end)
-        return node.network if isinstance(node, LinuxBridge) else None
+        return only_network(self.stored.topology.nodes.get(end))
 
     def _routers(self, network: str, other_tenant: str) -> list[str]:
         routers = self.stored.topology.routers

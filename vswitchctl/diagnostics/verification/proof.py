@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.views import topology_view
 from vswitchctl.diagnostics.tracing.decision import Decision
-from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import reply_destination_mac
@@ -56,7 +56,11 @@ from vswitchctl.diagnostics.verification.sample import (
     choose_sample,
     group_by_policy_and_bridge,
 )
-from vswitchctl.diagnostics.verification.unknowns import find_unknowns, older_host_assumptions
+from vswitchctl.diagnostics.verification.unknowns import (
+    controller_assumptions,
+    find_unknowns,
+    older_host_assumptions,
+)
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
@@ -184,6 +188,7 @@ class VerifyService:
                 *assumptions(stored.topology, site.views),
                 *site.unread,
                 *older_host_assumptions(bridges),
+                *controller_assumptions(hosts.controlled_bridges),
             ),
             unknowns=tuple(unknowns),
             assertions=stored_assertion_views(stored),
@@ -399,7 +404,9 @@ class _Proof:
         if end not in self._senders:
             try:
                 names = self._switches.cross(split_end(end).node)
-                self._senders[end] = find_sender(names, f"{self._stored.topology.name}/{end}")
+                found = find_sender(names, f"{self._stored.topology.name}/{end}")
+                refuse_controlled(found)
+                self._senders[end] = found
             except UserError as error:
                 self._senders[end] = error
         sender = self._senders[end]

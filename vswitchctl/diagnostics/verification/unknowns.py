@@ -14,11 +14,18 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import AssumptionView, UnknownView
 from vswitchctl.text.plurals import counted
+from vswitchctl.topology.similar_names import list_some
 
 
 def find_unknowns(bridge: BridgeView) -> Iterator[UnknownView]:
     unknown = partial(UnknownView, host=bridge.host, bridge=bridge.name)
     place = f"bridge {bridge.name} of host {bridge.host}"
+    if bridge.controlled:
+        yield unknown(
+            kind="own-controller",
+            reason=f"{place} belongs to a user's controller, so its endpoints were not verified",
+            remedy="Test them with real packets.",
+        )
     if bridge.read_error:
         yield unknown(
             kind="unread-bridge",
@@ -43,6 +50,19 @@ def find_unknowns(bridge: BridgeView) -> Iterator[UnknownView]:
             kind="third-party-app",
             reason=f"{place} has flows of the third-party app '{app}'",
             remedy="Review the flows of the app yourself, or uninstall it and restart the daemon.",
+        )
+
+
+def controller_assumptions(bridges: Iterable[str]) -> Iterator[AssumptionView]:
+    """Name the bridges with a user's controller, each as TOPOLOGY/NAME, that share a host with a topology."""
+    names = sorted(set(bridges))
+    if names:
+        yield AssumptionView(
+            kind="own-controller",
+            text=(
+                "The controllers of these bridges are trusted, because they can change the tracked "
+                f"connections of all tenants on their hosts: {list_some(names)}."
+            ),
         )
 
 

@@ -110,6 +110,7 @@ class OpenFlowDriver:
         self._limits = limits
         self._on_ports = on_ports
         self._permanent_bridges: frozenset[str] = frozenset()
+        self._passive_bridges: frozenset[str] = frozenset()
         self._channels: dict[str, Channel] = {}
         self._dpids: dict[str, int] = {}
         self._wanted: frozenset[str] = frozenset()
@@ -136,6 +137,20 @@ class OpenFlowDriver:
             self._wanted = bridges
             self._locks = {name: self._locks.get(name, threading.Lock()) for name in self._wanted}
         self._sessions.want(bridges)
+
+    def set_passive(self, bridges: Collection[str]) -> None:
+        """Name the bridges of a user's controller, whose sessions only read.
+
+        Such a session gets neither packets nor flow changes, and installs no meter for packet-ins.
+        """
+        changed = self._passive_bridges.symmetric_difference(bridges)
+        self._passive_bridges = frozenset(bridges)
+        if changed & self._wanted:
+            self._sessions.want(self._wanted - changed)
+            self._sessions.want(self._wanted)
+
+    def is_passive(self, bridge: str) -> bool:
+        return bridge in self._passive_bridges
 
     def connected(self, bridge: str) -> bool:
         with self._changed:
@@ -426,9 +441,10 @@ class OpenFlowDriver:
         packets = self._packets
         put = None if packets is None else packets.put
         channel = Channel(bridge, send, self._on_change, put, self._on_port, self._limits, self._on_ports)
-        if self._monitors_flows:
+        is_active = not self.is_passive(bridge)
+        if self._monitors_flows and is_active:
             channel.monitor()
-        if packets is not None:
+        if packets is not None and is_active:
             channel.ask_for_packets()
         # Call `on_change` before other threads can use the session, or the flows might be read twice.
         self._on_change(bridge)

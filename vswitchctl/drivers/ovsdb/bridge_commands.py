@@ -9,7 +9,10 @@ from vswitchctl.drivers.ovsdb.commands import ChangeCommand, RowIndex
 from vswitchctl.drivers.ovsdb.port_qos import row_owner
 from vswitchctl.drivers.ovsdb.sflow import write_sflow
 from vswitchctl.errors import Conflict
-from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, carries_bond, carries_tunnels
+from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, Owner, carries_bond, carries_tunnels
+
+RECONNECT_MILLISECONDS = 1000
+"""A bridge tries to reach its controller at this interval, which is the shortest that Open vSwitch allows."""
 
 
 class DeleteBridgeCommand(ChangeCommand):
@@ -53,11 +56,11 @@ class SetBridgeCommand(ChangeCommand):
             self.set_columns(row, **dict.fromkeys(DISABLED_FEATURES, False))
             if row.protocols and OPENFLOW not in row.protocols:
                 row.protocols = sorted({*row.protocols, OPENFLOW})
-        _set_listener(rows, row, spec.listens)
+        _set_controller(rows, row, spec.listens or spec.controller, spec.owner)
         row.datapath_type = spec.datapath_type
         row.fail_mode = ["secure"]
         row.external_ids = {**row.external_ids, OWNER_KEY: spec.owner.text}
-        row.other_config = {**row.other_config, **bridge_config(spec.owner, name)}
+        row.other_config = {**row.other_config, **bridge_config(spec.owner, name, spec.dpid)}
         if carries_bond(spec.owner, name):
             row.other_config = {**row.other_config, MAC_AGEING: str(spec.mac_ageing)}
         if carries_tunnels(spec.owner):
@@ -66,15 +69,17 @@ class SetBridgeCommand(ChangeCommand):
         write_sflow(rows.insert, row, spec)
 
 
-def _set_listener(rows: RowIndex, bridge: Any, target: str) -> None:
-    """Make a bridge listen for OpenFlow connections at `target`, and remove its other controllers.
+def _set_controller(rows: RowIndex, bridge: Any, target: str, owner: Owner) -> None:
+    """Make `target` the only controller of a bridge. An empty `target` removes all controllers.
 
-    A vswitchctl daemon on another host connects to that address. An empty `target` removes all controllers.
+    The target is a user's controller, or an address at which the bridge listens for another host's daemon.
     """
-    listeners = [controller for controller in bridge.controller if controller.target == target]
-    if target and not listeners:
-        listeners = [rows.insert("Controller", target=target)]
-    bridge.controller = listeners[:1]
+    controllers = [controller for controller in bridge.controller if controller.target == target]
+    if target and not controllers:
+        controllers = [rows.insert("Controller", target=target, max_backoff=[RECONNECT_MILLISECONDS])]
+    for controller in controllers:
+        controller.external_ids = {OWNER_KEY: owner.text}
+    bridge.controller = controllers[:1]
 
 
 def _insert_bridge(rows: RowIndex, name: str) -> Any:

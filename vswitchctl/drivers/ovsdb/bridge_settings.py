@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -27,9 +28,19 @@ def datapath_id(owner: Owner, bridge: str) -> str:
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
 
 
-def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
+def chosen_dpid(row: Any, owner: Owner) -> int:
+    """Return the datapath ID of a bridge, or 0 if it has the default one or an invalid one."""
+    text = row.other_config.get("datapath-id", "")
+    is_chosen = re.fullmatch("[0-9a-f]{16}", text) and text != datapath_id(owner, row.name)
+    return int(text, 16) if is_chosen else 0
+
+
+def bridge_config(owner: Owner, bridge: str, dpid: int = 0) -> dict[str, str]:
     """Return the entries of Bridge.other_config that vswitchctl manages. Users may set other keys."""
-    config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
+    config = {
+        "datapath-id": f"{dpid:016x}" if dpid else datapath_id(owner, bridge),
+        "disable-in-band": "true",
+    }
     # A bridge that holds a bonded uplink must forward spanning tree BPDUs.
     return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
 
@@ -41,7 +52,7 @@ vswitchctl sets this key only if the bridge has a bonded port.
 """
 
 
-def bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:
+def bridge_drift(row: Any, owner: Owner, name: str, dpid: int) -> Iterator[str]:
     """Describe each managed setting of a bridge that has the wrong value."""
     fail_mode = optional_value(row.fail_mode)
     if fail_mode != "secure":
@@ -52,6 +63,6 @@ def bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:
         yield f"protocols without {OPENFLOW}"
     yield from (column for column in DISABLED_FEATURES if getattr(row, column))
     config = row.other_config
-    for key, value in bridge_config(owner, name).items():
+    for key, value in bridge_config(owner, name, dpid).items():
         if config.get(key) != value:
             yield f"other_config:{key}={config.get(key, '')}"

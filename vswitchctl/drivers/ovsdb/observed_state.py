@@ -9,7 +9,7 @@ from typing import Any
 from uuid import UUID
 
 from vswitchctl.drivers.ovsdb.bonds import bond_state, link_down_status, parse_bond
-from vswitchctl.drivers.ovsdb.bridge_settings import MAC_AGEING, bridge_drift
+from vswitchctl.drivers.ovsdb.bridge_settings import MAC_AGEING, bridge_drift, chosen_dpid
 from vswitchctl.drivers.ovsdb.port_qos import optional_value, parse_queues, qos_drift, row_owner
 from vswitchctl.drivers.ovsdb.sflow import has_foreign_sflow, parse_sflow
 from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
@@ -44,6 +44,7 @@ class PortRow:
     - `vlan` holds the VLAN settings of an unmanaged port, such as 'tag=5'.
     - `down` separates a failed link (True) from a link that is not up yet (False). Normally it is None.
     - `heard` lists the peers from which the port receives CFM heartbeats. It is None without CFM.
+    - `requested` is the port number that has been requested, or 0.
     """
 
     name: str
@@ -56,6 +57,7 @@ class PortRow:
     down: bool | None = None
     heard: frozenset[int] | None = None
     bond: BondState | None = None
+    requested: int = 0
 
     @property
     def owner(self) -> Owner | None:
@@ -97,12 +99,17 @@ def _parse_bridge(row: Any) -> BridgeRow:
     owner = row_owner(row)
     if owner is None:
         return BridgeRow(name, None)
-    drift = ", ".join(bridge_drift(row, owner, name))
+    target = "".join(controller.target for controller in row.controller[:1])
+    listens = target if target.startswith(("ptcp:", "pssl:", "punix:")) else ""
+    controller = "" if listens else target
+    dpid = chosen_dpid(row, owner) if controller else 0
+    drift = ", ".join(bridge_drift(row, owner, name, dpid))
     hwaddr = row.other_config.get("hwaddr", "") if carries_tunnels(owner) else ""
-    listens = "".join(controller.target for controller in row.controller[:1])
     ageing = row.other_config.get(MAC_AGEING, "") if carries_bond(owner, name) else ""
     seconds = int(ageing) if ageing.isdecimal() else 0
-    spec = OvsBridgeSpec(owner, row.datapath_type, drift, hwaddr, listens, seconds, sflow=parse_sflow(row))
+    spec = OvsBridgeSpec(
+        owner, row.datapath_type, drift, hwaddr, listens, seconds, parse_sflow(row), controller, dpid
+    )
     return BridgeRow(name, spec)
 
 
@@ -168,7 +175,8 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     down = tunnel_down(first.bfd_status)
     if spec is not None and not spec.type and spec.vif is None:
         down = link_down_status(interfaces)
-    return PortRow(row.name, spec, number, error, names, foreign_qos, vlan, down, heard, bond)
+    requested = optional_value(first.ofport_request) or 0
+    return PortRow(row.name, spec, number, error, names, foreign_qos, vlan, down, heard, bond, requested)
 
 
 @dataclass(slots=True)
@@ -208,7 +216,8 @@ class _SnapshotBuilder:
         self.names[port.name] = port.owner
         key = PortKey(bridge.name, port.name)
         if port.spec is not None:
-            self.state.ports[key] = port.spec
+            is_numbered = bridge.spec is not None and bridge.spec.controller
+            self.state.ports[key] = replace(port.spec, number=port.requested) if is_numbered else port.spec
             if port.foreign_qos is not None:
                 self.foreign.append(Foreign("qos", port.name, port.foreign_qos))
         else:

@@ -83,6 +83,8 @@ class SetPortCommand(ChangeCommand):
         if {interface.uuid for interface in row.interfaces} != {interface.uuid for interface in interfaces}:
             row.interfaces = interfaces
         set_bond(row, spec.bond)
+        if spec.number:
+            interfaces[0].ofport_request = [spec.number]
         for interface in interfaces:
             _set_interface(interface, spec)
 
@@ -125,7 +127,7 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
     for name in {key.name, *interface_names(key, spec)}:
         rows.require_free(name)
     interfaces = [rows.insert_interface(name) for name in interface_names(key, spec)]
-    interfaces[0].ofport_request = [rows.numbering.give(key, spec.owner)]
+    interfaces[0].ofport_request = [spec.number or rows.numbering.give(key, spec.owner)]
     for interface in interfaces:
         _set_interface(interface, spec, new=True)
     row = rows.insert("Port", name=key.name, interfaces=interfaces)

@@ -44,7 +44,7 @@ SCHEMA: Final[dict[str, Any]] = {
             **_columns_of_type(_MAP, "other_config", "external_ids"),
             "ports": _references("Port"),
         },
-        "Controller": {"target": _STRING},
+        "Controller": {"target": _STRING, "max_backoff": _set("integer", 0, 1), "external_ids": _MAP},
         "Port": {
             "name": _STRING,
             "interfaces": _references("Interface", 1),

@@ -45,7 +45,7 @@ class Unixctl:
         self._timeout = timeout
 
     @property
-    def _rundir(self) -> Path:
+    def rundir(self) -> Path:
         return self._rundir_source if isinstance(self._rundir_source, Path) else self._rundir_source()
 
     def __call__(self, command: str, *arguments: str) -> str:
@@ -78,7 +78,7 @@ class Unixctl:
                 raise ConnectionError("the connection was closed before the end of the reply")
         except OSError as error:
             raise self._unreachable(
-                f"ovs-vswitchd (run directory {self._rundir}) does not answer: {error}"
+                f"ovs-vswitchd (run directory {self.rundir}) does not answer: {error}"
             ) from error
 
     def many(self, commands: Sequence[Sequence[str]]) -> list[str | UserError]:
@@ -92,7 +92,7 @@ class Unixctl:
             replies = call_many(remote, requests, self._timeout)
         except CallFailed as error:
             raise self._unreachable(
-                f"cannot reach ovs-vswitchd (run directory {self._rundir}): {error}"
+                f"cannot reach ovs-vswitchd (run directory {self.rundir}): {error}"
             ) from error
         return [
             _refusal(command, reply) if isinstance(reply, CallRefused) else str(reply)
@@ -101,7 +101,7 @@ class Unixctl:
 
     def _socket(self) -> Path:
         """Return the path of ovs-vswitchd's control socket. Raises Unreachable without a valid pidfile."""
-        rundir = self._rundir
+        rundir = self.rundir
         try:
             pid = int((rundir / "ovs-vswitchd.pid").read_text())
         except (OSError, ValueError) as error:

@@ -16,6 +16,7 @@ from pydantic import (
 )
 
 from vswitchctl.model.document import patterns
+from vswitchctl.model.document.controllers import controller_address
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
@@ -44,6 +45,9 @@ from vswitchctl.model.document.vlan_interfaces import nic_of
 UID_MAX = 2**32 - 2
 """The highest valid user ID. The value 2**32 - 1 (-1) means no user; see credentials(7)."""
 
+DPID_MAX = 2**53 - 1
+"""A datapath ID has 64 bits, but JavaScript would round a larger number than this in JSON."""
+
 
 class Placed(Entity):
     """The base class of the node kinds that are located on a single host."""
@@ -61,7 +65,7 @@ class Bridge(Placed):
     """An Open vSwitch bridge.
 
     Set 'openflow' if the bridge is on a remote switch, which runs no vswitchctl daemon. In that case, 'host'
-    selects the host that manages the switch.
+    selects the host that manages the switch. Set 'controller' to program the bridge yourself.
     """
 
     kind: Literal["bridge"]
@@ -101,6 +105,27 @@ class Bridge(Placed):
             "network path can then control the remote switch. Default: false."
         ),
     )
+    controller: Annotated[str, AfterValidator(controller_address)] | None = key(
+        None,
+        since="0.10.0",
+        description=(
+            "The address of your own OpenFlow controller, as unix:/PATH, tcp:127.0.0.1:PORT or "
+            "ssl:ADDRESS:PORT. vswitchctl then installs no flows on the bridge. Only an administrator can "
+            "set this key. Default: none."
+        ),
+    )
+    dpid: Annotated[int | None, Quantity("a datapath ID")] = key(
+        None,
+        since="0.10.0",
+        ge=1,
+        le=DPID_MAX,
+        description="The datapath ID of a bridge with a controller. Default: a hash of the bridge's name.",
+    )
+    network: Name | None = key(
+        None,
+        since="0.10.0",
+        description="The only network that a bridge with a controller carries. Other bridges omit this key.",
+    )
 
     @property
     def switch(self) -> str | None:
@@ -133,6 +158,23 @@ class LinuxBridge(Placed):
         ),
     )
     learn_limit: LearnLimit = LEARN_LIMIT
+
+
+def has_controller(node: object) -> TypeGuard[Bridge]:
+    """Check whether a node is a bridge whose flows come from a user's controller."""
+    return type(node) is Bridge and node.controller is not None
+
+
+def is_managed_bridge(node: object) -> TypeGuard[Bridge]:
+    """Check whether a node is a bridge whose flows vswitchctl installs."""
+    return type(node) is Bridge and node.controller is None
+
+
+def only_network(node: object) -> str | None:
+    """Return the network of a switch that has no flows of vswitchctl, or None for any other node."""
+    if type(node) is LinuxBridge or has_controller(node):
+        return node.network
+    return None
 
 
 def linux_bridge_devices(nodes: Mapping[str, object]) -> dict[str, str]:

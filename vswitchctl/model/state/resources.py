@@ -233,7 +233,7 @@ def carries_bond(owner: Owner, bridge: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class OvsBridgeSpec:
-    """An Open vSwitch bridge with fail_mode=secure that connects to no controller.
+    """An Open vSwitch bridge with fail_mode=secure.
 
     MAC learning is left to the flows that vswitchctl installs.
 
@@ -243,6 +243,8 @@ class OvsBridgeSpec:
       'pssl:6653:198.51.100.7'.
     - `mac_ageing` is the MAC ageing time of a bond's bridge in seconds, and 0 for other bridges.
     - `sflow` is None if the bridge has no sFlow row, or if another program created the row.
+    - `controller` is the target of a user's controller, which installs all flows of the bridge.
+    - `dpid` is the datapath ID that the user has chosen for such a bridge, or 0.
     """
 
     owner: Owner
@@ -252,6 +254,8 @@ class OvsBridgeSpec:
     listens: str = ""
     mac_ageing: int = 0
     sflow: SflowSpec | None = None
+    controller: str = ""
+    dpid: int = 0
 
     @property
     def far(self) -> bool:
@@ -316,6 +320,7 @@ class OvsPortSpec:
     - `vif` is set for the port of a VM, and `bond` is set for a bond.
     - `queues` is None if Open vSwitch must not change the device's qdisc.
     - `heartbeat` is the sender ID in the port's heartbeats, or None if the port sends no heartbeats.
+    - `number` is the OpenFlow port number on a bridge with a user's controller, and 0 on other bridges.
     """
 
     owner: Owner
@@ -327,6 +332,7 @@ class OvsPortSpec:
     queues: QueuesSpec | None = None
     heartbeat: int | None = None
     bond: BondSpec | None = None
+    number: int = 0
 
     def devices(self, name: str) -> tuple[str, ...]:
         """Return the kernel devices that the port `name` uses. Patch and tunnel ports use no device."""

@@ -128,6 +128,7 @@ class BridgeView(OnHost):
     topology: str
     datapath: str = ""
     dpid: str = Field("", description="The datapath ID in 16 hexadecimal digits, if the bridge is connected.")
+    controlled: bool = Field(False, description="True if a user's controller installs the bridge's flows.")
     ports: int = 0
     flows: int = 0
     foreign_flows: int = 0

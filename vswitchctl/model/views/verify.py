@@ -271,6 +271,7 @@ class UnknownView(OnHost):
     kind: str = Field(
         description=(
             "One of `foreign-flows`, `foreign-groups`, `third-party-app`, `unread-bridge`, "
+            "`own-controller`, "
             "`incomplete-trace` and `limit`. Each kind except `limit` makes the verification fail."
         )
     )

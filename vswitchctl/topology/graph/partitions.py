@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import LinuxBridge, Topology
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.graph.paths import Hop, LinkIndex
 
@@ -24,9 +24,7 @@ class Partitions:
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
         self._links = links
-        self._network = {
-            name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)
-        }
+        self._network = dict(links.linux_bridges)
         self._linux = defaultdict[str, list[str]](list)
         for name, network in self._network.items():
             self._linux[network].append(name)

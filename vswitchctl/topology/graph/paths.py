@@ -10,6 +10,8 @@ address on two ports, so these rules apply:
 - If possible, the tree enters each connected group of Linux bridges through a single link.
 - If Linux bridges are the only path between two Open vSwitch bridges, all unicasts follow the tree.
 
+A bridge with a user's controller counts as a Linux bridge here, because it has no flows of vswitchctl.
+
 The bridges of an overlay send to each other directly. A frame from the overlay is never flooded back into the
 overlay (split horizon), because every bridge has already received the frame.
 
@@ -30,6 +32,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.model.derived import GRAPH, SHARED_VERSIONS, derived
 from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.document.nodes import is_managed_bridge, only_network
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
@@ -218,7 +221,10 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCH_TYPES}
     switches = sorted(switch_nodes)
     trunks = []
-    bridges = {name for name, node in switch_nodes.items() if type(node) is Bridge}
+    bridges = {name for name, node in switch_nodes.items() if is_managed_bridge(node)}
+    single_networks = {
+        name: carried for name, node in switch_nodes.items() if (carried := only_network(node))
+    }
     for link in topology.links:
         a, b = link.ends
         # For speed, handle the most common case first: a link between an interface and a bridge.
@@ -233,14 +239,11 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
             trunks.append((*pair(a, b), link.cost))
         for end, peer in ((a, b), (b, a)):
             if peer in switch_nodes:
-                switch = switch_nodes[peer]
                 networks = _networks(topology, end)
                 for network in networks:
                     attached.setdefault(network, {})[end] = peer
-                if isinstance(switch, Bridge):
-                    neighbor = switch_nodes.get(end)
-                    entering = (neighbor.network,) if isinstance(neighbor, LinuxBridge) else networks
-                    for network in entering:
+                if peer in bridges:
+                    for network in (single_networks[end],) if end in single_networks else networks:
                         entries[network].add(peer)
     router_entries = {
         name: frozenset(chain.from_iterable(entries.get(network, ()) for network in networks_of(router)))
@@ -265,7 +268,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
         failed,
         dict(entries),
         frozenset(overlays),
-        tuple((name, node.network) for name, node in switch_nodes.items() if type(node) is LinuxBridge),
+        tuple(single_networks.items()),
     )
 
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final, NamedTuple, cast
 
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
-from vswitchctl.model.document.nodes import external_bridges
+from vswitchctl.model.document.nodes import external_bridges, has_controller, is_managed_bridge
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
@@ -185,7 +185,7 @@ class ReplacementBridges:
         meshes = dict[str, str]()
         for name, node in topology.nodes.items():
             # Use `type(node) is`, because `isinstance` is slow when the type does not match.
-            if type(node) is Bridge:
+            if is_managed_bridge(node):
                 self._bridges[places.get(name)].append(name)
             elif type(node) is Overlay:
                 meshes[name] = name
@@ -219,6 +219,9 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
     replacement_for = ReplacementBridges(topology)
     hosts = set(topology.hosts)
     for end, switch, _ in links_of(topology, node):
+        if has_controller(topology.nodes.get(switch)):
+            hosts &= {placement(topology).get(switch)}
+            continue
         exits = _find_switches_with_exit(topology, end)
         for host in list(hosts):
             bridge = replacement_for(switch, host)

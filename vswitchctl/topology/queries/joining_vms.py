@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
+from vswitchctl.model.document.nodes import is_managed_bridge
 from vswitchctl.model.document.placement import HOME, placement
-from vswitchctl.model.topology import Bridge, LinuxBridge, PortGroup, Topology, Uplink
+from vswitchctl.model.topology import LinuxBridge, PortGroup, Topology, Uplink
 
 
 def interface_settings(group: PortGroup) -> dict[str, Any]:
@@ -45,7 +46,7 @@ class JoiningBridges:
         places = placement(self._topology)
         bridges = defaultdict[str, list[str]](list)
         for name, node in self._topology.nodes.items():
-            if type(node) is Bridge and node.switch is None and name in places:
+            if is_managed_bridge(node) and node.switch is None and name in places:
                 bridges[places[name]].append(name)
         return bridges
 

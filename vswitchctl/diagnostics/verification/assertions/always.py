@@ -71,6 +71,8 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     for station in chain(sending_stations, receiving_stations):
         if station.bypasses:
             return bypassed(station)
+        if station.controlled_bridge:
+            return _up_to_controller(station)
     senders = list(_sides(site, sending_stations, outer_senders, "out"))
     receivers = list(_sides(site, receiving_stations, outer_receivers, "in"))
     if not senders or not receivers:
@@ -88,6 +90,13 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     if is_checked and outer_receivers is not None and _may_be_closed(site, senders, outer_receivers):
         return _UNKNOWN_ROUTE
     return HOLDS if is_checked else NO_PAIR
+
+
+def _up_to_controller(station: Station) -> Outcome:
+    text = f"the controller of bridge {station.controlled_bridge} decides what {station.name} can reach"
+    return Outcome(
+        "undecided", "its traffic is unknown", (Cause(text, station.entity),), "select only other interfaces"
+    )
 
 
 def _may_be_closed(site: Site, senders: Sequence[_Side], outer: _Side) -> bool:

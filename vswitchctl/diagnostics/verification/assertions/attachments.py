@@ -22,10 +22,11 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
     joining_addresses,
 )
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Vm
+from vswitchctl.model.topology import Bridge, Namespace, Topology, Vm
 from vswitchctl.topology.graph.paths import build_network_graph, wires
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
 from vswitchctl.topology.queries.routing import default_gateways, networks_of, routed_subnets, router_of
@@ -74,9 +75,7 @@ def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
     links = wires(topology)
     switches = nx.Graph((a, b) for a, b, _ in links.trunks)
     switches.add_nodes_from(links.switches)
-    linux_bridges = switches.subgraph(
-        name for name in switches if isinstance(topology.nodes[name], LinuxBridge)
-    )
+    linux_bridges = switches.subgraph(name for name in switches if only_network(topology.nodes[name]))
 
     @cache
     def parts(network: str) -> dict[str, int]:

@@ -18,13 +18,15 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.topology import list_assertions
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
-from vswitchctl.model.topology import Interface, LinuxBridge, Namespace, PortGroup, Topology, Vm
+from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology, Vm
 from vswitchctl.topology.addresses.pools import blocked_addresses
 from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.controllers import controlled_ends
 from vswitchctl.topology.queries.nat import outer_ranges
 from vswitchctl.topology.queries.vm_references import (
     JoinedInterface,
@@ -69,6 +71,7 @@ class Station:
     - `addresses` has the station's own addresses. A stand-in has each address that its VM could get.
     - `acls` has the ACLs that are enforced, so it is empty in audit mode.
     - `trunk_labels` has the labels of the NIC, if the station is one of the VLANs of a trunk.
+    - `controlled_bridge` names its bridge if a user's controller decides what that forwards.
     """
 
     name: str
@@ -82,6 +85,7 @@ class Station:
     is_stand_in: bool = False
     is_audited: bool = False
     bypasses: bool = False
+    controlled_bridge: str = ""
 
 
 def interface_label(text: str) -> Label:
@@ -119,7 +123,8 @@ def _port(topology: Topology, network: str, settings: Interface | PortGroup, *, 
 def declared_stations(topology: Topology) -> tuple[Station, ...]:
     """Return a station for each interface in the file."""
     attached = wires(topology).attached
-    linux_bridges = {name for name, node in topology.nodes.items() if type(node) is LinuxBridge}
+    linux_bridges = {name for name, node in topology.nodes.items() if only_network(node)}
+    controlled = controlled_ends(topology)
     stations = []
     endpoints = {name: node for name, node in topology.nodes.items() if isinstance(node, (Namespace, Vm))}
     for name, node in endpoints.items():
@@ -144,6 +149,7 @@ def declared_stations(topology: Topology) -> tuple[Station, ...]:
                     acls=() if is_unfiltered else interface.enforced_acls,
                     is_audited=interface.audit,
                     bypasses=interface.bypass,
+                    controlled_bridge=controlled.get(end, ""),
                 )
             )
     return tuple(stations)

@@ -1,0 +1,247 @@
+"""Apps for Ryu control their own bridges, beside the tenants of the daemon."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support import documents
+from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.stack import Stack
+from tests.support.traffic.pings import pings, until_pinged
+from tests.support.waiting import until
+from vswitchctl.client import Client
+from vswitchctl.errors import Forbidden
+
+stack = fresh_stack
+
+GUIDE = "docs/how-to/run-an-openflow-app.md"
+HUB, PLUG_IN = (block.text for block in documents.blocks("python", GUIDE))
+
+LINKS = """
+from ryu.controller.handler import set_ev_cls
+from ryu.base import app_manager
+from ryu.lib import hub
+from ryu.topology import api, event
+
+class Links(app_manager.RyuApp):
+    @set_ev_cls(event.EventLinkAdd)
+    def added(self, _):
+        try:
+            with hub.Timeout(0.01):
+                hub.Event().wait()
+        except hub.Timeout:
+            for link in api.get_all_link(self):
+                print("link", link.src.dpid, link.src.port_no, link.dst.dpid, link.dst.port_no)
+"""
+
+MANAGED = """
+networks:
+  lan: {subnets: [10.0.0.0/24], gateway: 10.0.0.254}
+  far: {subnets: [10.9.0.0/24], gateway: 10.9.0.254}
+routers: {r: {networks: [lan, far]}}
+acls: {ping: [{direction: in, action: allow, protocol: icmp}]}
+nodes:
+  br0: {kind: bridge, bridge: s2}
+  m1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: 10.0.0.3/24}}}
+  m2: {kind: namespace, bridge: br0, interfaces: {eth0: {network: far, ip: 10.9.0.1/24, acls: ping}}}
+"""
+
+
+def guide_topology(home: Path) -> dict:
+    (block,) = documents.blocks("yaml", GUIDE)
+    return yaml.safe_load(block.text.replace("/home/lab", str(home)))
+
+
+def with_managed_part(topology: dict) -> dict:
+    managed = yaml.safe_load(MANAGED)
+    return topology | managed | {"nodes": topology["nodes"] | managed["nodes"]}
+
+
+def apply(stack: Stack, directory: Path, topology: dict) -> str:
+    file = directory / "sdn.yaml"
+    file.write_text(yaml.safe_dump(topology, sort_keys=False))
+    done = stack.call("apply", str(file), "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@contextmanager
+def controller(home: Path, sources: dict[str, str], *options: str) -> Iterator[subprocess.Popen]:
+    """Run apps, which print into the file `output`, and kill them at the end."""
+    for name, source in sources.items():
+        (home / name).write_text(source)
+    command = [Path(sys.executable).with_name("vswitchctl"), "app", "run", *sources, *options]
+    environment = {**os.environ, "HOME": str(home)}
+    with (
+        (home / "output").open("w") as output,
+        subprocess.Popen(command, cwd=home, env=environment, stdout=output, stderr=output) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.kill()
+            print((home / "output").read_text())
+
+
+@contextmanager
+def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
+    """Ping 50 times a second. Afterwards, the list has the sequence number of each reply."""
+    replies: list[int] = []
+    command = ["ip", "netns", "exec", namespace, "ping", "-n", "-i", "0.02", "-w", "200", address]
+    with tempfile.TemporaryFile("w+") as output, subprocess.Popen(command, stdout=output) as process:
+        try:
+            yield replies
+            assert pings(namespace, address)
+        finally:
+            process.send_signal(signal.SIGINT)
+        process.wait()
+        output.seek(0)
+        replies += map(int, re.findall(r"icmp_seq=(\d+) ttl", output.read()))
+
+
+def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path) -> None:
+    topology = with_managed_part(guide_topology(tmp_path))
+    assert "decides what passes s1, s2" in apply(stack, tmp_path, topology)
+    assert stack.json("flows", "s1") == []
+    assert "s1 is not connected to its controller" in stack.cli("status", code=1)
+    with controller(tmp_path, {"hub.py": HUB, "links.py": LINKS}, "--observe-links"):
+        for address in ("10.0.0.2", "10.0.0.3", "10.9.0.1"):
+            until_pinged("h1", address, "the hub carries packets, also to the managed bridge")
+        until(lambda: "link 1 2 2 2" in (tmp_path / "output").read_text(), "the app finds the link")
+        assert (tmp_path / ".vswitchctl/app.sock").stat().st_mode & 0o777 == 0o600
+        assert {(flow["table"], flow["actions"]) for flow in stack.json("flows", "s1")} == {
+            ("0", "FLOOD"),
+            ("0", "CONTROLLER"),
+        }
+        with stack.http() as http:
+            assert ["OUTPUT:FLOOD"] in [
+                flow["actions"] for flow in http.get("http://localhost/stats/flow/2").json()["2"]
+            ]
+        until(
+            lambda: "not connected" not in stack.call("status").stdout, "the bridges count as connected", 20
+        )
+        assert "Not checked: the controller" in stack.cli("status")
+        stack.cli("plan", str(tmp_path / "sdn.yaml"))
+        for command in ("macs", "acls", "conns", "meters"):
+            stack.cli(command)
+        findings = stack.get("/doctor")
+        assert not [one for one in findings if one["level"] != "ok" and "s1" in one["found"]]
+        assert stack.json("trace", "m1", "h1", code=1)["forth"]["verdict"] == "unknown"
+        assert "controller of bridge 's1'" in stack.call("trace", "h1", "h2").stderr
+        stack.cli("trace", "m1", "m2")
+        result = stack.json("verify", "sdn", code=1)
+        assert {member for group in result["groups"] for member in group["members"]} == {"m1:eth0", "m2:eth0"}
+        assert [unknown["kind"] for unknown in result["unknowns"]] == ["own-controller"] * 2
+        assert not result["differences"]
+        assert any("sdn/s1, sdn/s2" in assumption["text"] for assumption in result["assumptions"])
+    stack.cli("restart")
+    assert pings("h1", "10.0.0.2"), "a new daemon leaves the flows of the controller alone"
+
+    topology["links"].reverse()
+    apply(stack, tmp_path, topology)
+    ports = {port["peer"]: port["number"] for port in stack.get("/flows/ports?bridge=s2")}
+    assert ports == {"s1": 1, "h2:eth0": 2, "br0": 3}
+
+    for name in ("s1", "s2"):
+        topology["nodes"][name] = {"kind": "bridge"}
+    apply(stack, tmp_path, topology)
+    until_pinged("h1", "10.9.0.1", "the daemon has taken the bridges over")
+    stack.cli("verify", "sdn")
+    until(lambda: not list(stack.rundir.glob("*.controller")), "the link to the socket is gone")
+
+    apply(stack, tmp_path, with_managed_part(guide_topology(tmp_path)))
+    assert stack.json("flows", "s1") == []
+
+
+@pytest.mark.alone
+def test_a_tenant_loses_no_packet_while_a_controller_comes_and_goes(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, with_managed_part(guide_topology(tmp_path)))
+    until_pinged("m1", "10.9.0.1", "the tenant's network works")
+    with counted_pings("m1", "10.9.0.1") as replies:
+        with controller(tmp_path, {"hub.py": HUB}):
+            until_pinged("h1", "10.0.0.2", "the controller has started")
+            for bridge in ("s1", "s2"):
+                stack.ofctl("del-flows", bridge)
+            assert not pings("h1", "10.0.0.2")
+        with controller(tmp_path, {"hub.py": HUB}):
+            until_pinged("h1", "10.0.0.2", "the controller has started after its crash")
+    assert len(replies) > 20
+    assert sorted(replies) == list(range(1, len(replies) + 1))
+
+
+@pytest.mark.parametrize(
+    ("source", "options", "error"),
+    [
+        ("from ryu.app.wsgi import route", (), "needs ryu.app.wsgi"),
+        ("from ryu.app import simple_switch_13", (), "needs ryu.app.simple_switch_13"),
+        ("", (), "defines no subclass of RyuApp"),
+        (HUB, ("--listen", "tcp:192.0.2.1:6653"), "only on a loopback address"),
+        (HUB, ("--listen", "ssl:127.0.0.1:6653"), "--switch-ca"),
+    ],
+    ids=["wsgi", "sample", "empty", "tcp", "ssl"],
+)
+def test_an_app_that_cannot_run_gets_the_reason(
+    tmp_path: Path, source: str, options: tuple[str, ...], error: str
+) -> None:
+    with controller(tmp_path, {"app.py": source}, *options) as process:
+        assert process.wait() == 1
+    assert error in (tmp_path / "output").read_text()
+
+
+def test_only_an_administrator_sets_a_controller(stack: Stack, tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    stack.cli("pki", "init")
+    stack.cli("pki", "issue", "--here")
+    stack.env["VSWITCHCTL_API_LISTEN"] = address
+    stack.cli("down")
+    stack.cli("up")
+    token = tmp_path / "token"
+    token.touch(0o600)
+    token.write_text(stack.json("token", "create", "--role", "operator")["secret"])
+    topology = guide_topology(tmp_path)
+    file = tmp_path / "sdn.yaml"
+    file.write_text(yaml.safe_dump(topology))
+    with Client(f"https://{address}", token_file=token, ca_file=stack.state_dir / "pki/ca.crt") as operator:
+        operator.plan(file)
+        with pytest.raises(Forbidden, match="admin"):
+            operator.apply(file)
+        stack.apply(file)
+        file.write_text(yaml.safe_dump(topology | {"description": "An operator may change the rest."}))
+        operator.apply(file)
+        topology["nodes"]["s1"]["controller"] = "unix:/run/other.sock"
+        file.write_text(yaml.safe_dump(topology))
+        with pytest.raises(Forbidden, match="admin"):
+            operator.apply(file)
+
+
+def test_the_plug_in_of_the_guide_drops_telnet(stack: Stack, tmp_path: Path) -> None:
+    (block,) = documents.blocks("toml", GUIDE)
+    ((group, entries),) = tomllib.loads(block.text)["project"]["entry-points"].items()
+    about = tmp_path / "no_telnet-1.0.dist-info"
+    about.mkdir()
+    (about / "METADATA").write_text("Metadata-Version: 2.1\nName: no-telnet\nVersion: 1.0\n")
+    (about / "entry_points.txt").write_text(f"[{group}]\nno_telnet = {entries['no_telnet']}\n")
+    (tmp_path / "no_telnet.py").write_text(PLUG_IN)
+    stack.kill_daemon()
+    stack.env["PYTHONPATH"] = os.pathsep.join(filter(None, [str(tmp_path), stack.env.get("PYTHONPATH")]))
+    stack.cli("up")
+    topology = guide_topology(tmp_path)
+    topology["nodes"] |= {"s1": {"kind": "bridge"}, "s2": {"kind": "bridge"}}
+    apply(stack, tmp_path, topology)
+    until_pinged("h1", "10.0.0.2", "other packets pass the new table")
+    stack.cli("trace", "h1", "h2", "--tcp", "22")
+    assert stack.json("trace", "h1", "h2", "--tcp", "23", code=2)["forth"]["hops"][-1]["table"] == "no_telnet"

@@ -1,0 +1,55 @@
+"""Report whether a bridge is connected to its user's controller, which is all that the daemon can tell."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
+from vswitchctl.drivers.ovsdb.select import as_list, select
+from vswitchctl.errors import Unreachable
+from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.topology.queries.controllers import controlled_bridges
+
+
+def _connected_bridges(remote: str) -> set[str]:
+    columns = {"Bridge": ("name", "controller"), "Controller": ("_uuid", "is_connected")}
+    rows = select(remote, "Open_vSwitch", columns, PROBE_TIMEOUT)
+    connected = {row["_uuid"] for row in rows["Controller"] if row["is_connected"]}
+    return {row["name"] for row in rows["Bridge"] if connected.intersection(as_list(row["controller"]))}
+
+
+def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    bridges = {name: spec for name, spec in snapshot.last_pass.desired.ovs.bridges.items() if spec.controller}
+    if not bridges:
+        return
+    try:
+        connected = _connected_bridges(sources.settings().ovs_remote)
+    except Unreachable:  # The health of Open vSwitch reports this.
+        return
+    for stored in snapshot.topologies:
+        for name, node in controlled_bridges(stored.topology).items():
+            if name not in bridges:
+                continue
+            owner = bridges[name].owner
+            view = partial(HealthView, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
+            if name in connected:
+                reason = f"the controller {node.controller} decides what its bridges forward"
+                yield view(health=Health.UNCHECKED, reason=reason)
+                continue
+            yield view(
+                health=Health.DEGRADED,
+                reason=f"bridge {name} is not connected to its controller {node.controller}, so it forwards "
+                "only what its present flows allow",
+                remedy=f"Start the controller on host {snapshot.host}, for example with: vswitchctl app run",
+                source=stored.source(owner.entity),
+                cause=f"controller:{snapshot.host}:{node.controller}",
+            )
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(extensions=(Observer(("switch",), partial(observe_controllers, sources)),))
+
+
+HOOKS = HealthHooks(_create)

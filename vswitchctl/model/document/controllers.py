@@ -1,0 +1,49 @@
+"""The address of a user's OpenFlow controller."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Final
+
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
+
+UNIX: Final = "unix:"
+
+LINK_PATTERN: Final = "vswitchctl-*.controller"
+"""The names of the symbolic links to the sockets of controllers, in the run directory of Open vSwitch."""
+
+LOCAL_PORT_WARNING: Final = "any local user could take this TCP port, and thereby control the bridge"
+
+_SOCKET_PATH: Final = re.compile(r"(/[\w.@+-]+)+", re.ASCII)
+
+
+def controller_address(text: str) -> str:
+    """Return an address in its normal form. Raise ValueError if it is invalid or unprotected."""
+    if text.startswith(UNIX) and _SOCKET_PATH.fullmatch(text.removeprefix(UNIX)):
+        return text
+    try:
+        server = parse_server_address(text)
+    except ValueError:
+        raise ValueError(
+            "write the controller as unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT"
+        ) from None
+    if not server.private:
+        raise ValueError(
+            f"plain TCP is allowed only on a loopback address, so write ssl:{server.host}:{server.port}"
+        )
+    return str(server)
+
+
+def socket_link(address: str) -> str:
+    """Return the name of the link through which Open vSwitch reaches a controller's Unix socket.
+
+    Open vSwitch connects only to sockets in its own run directory (bridge_configure_remotes in
+    vswitchd/bridge.c), where a controller without root cannot create one.
+    """
+    return LINK_PATTERN.replace("*", hashlib.blake2b(address.encode(), digest_size=8).hexdigest())
+
+
+def switch_target(address: str) -> str:
+    """Return the value of Controller:target for a controller (ovs-vswitchd.conf.db(5))."""
+    return UNIX + socket_link(address) if address.startswith(UNIX) else address

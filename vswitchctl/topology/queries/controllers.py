@@ -1,0 +1,40 @@
+"""Find the bridges that belong to a user's controller, and the interfaces that are linked to them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from vswitchctl.model.derived import PLACEMENT, derived
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.document.nodes import has_controller
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology
+
+
+def controlled_bridges(topology: Topology) -> dict[str, Bridge]:
+    nodes = index_nodes(topology).infrastructure
+    return {name: node for name, node in nodes.items() if has_controller(node)}
+
+
+@derived(*PLACEMENT)
+def controlled_ends(topology: Topology) -> Mapping[str, str]:
+    """Map each interface that is linked to such a bridge to the name of the bridge."""
+    bridges = controlled_bridges(topology)
+    ends = {}
+    for link in topology.links if bridges else ():
+        for end, peer in link.ways:
+            if peer in bridges and end not in topology.nodes:
+                ends[end] = peer
+    return ends
+
+
+def seen_from_managed_bridges(topology: Topology) -> Topology:
+    """Return a topology in which such bridges are Linux bridges.
+
+    A managed bridge treats both alike: the link is an untrusted port of one network, which learns addresses.
+    """
+    stand_ins = {
+        name: LinuxBridge(kind="linux-bridge", network=node.network, host=node.host)
+        for name, node in controlled_bridges(topology).items()
+        if node.network
+    }
+    return topology.model_copy(update={"nodes": topology.nodes | stand_ins}) if stand_ins else topology
