@@ -11,6 +11,8 @@ from tests.support.differential.outside import OUTSIDE
 from tests.support.differential.packets import Fates, Packet
 from tests.support.differential.tally import Tally
 
+_NO_NEXT_HOP = ("has no route", "no declared endpoint")
+
 
 def _find_entry(document: Document, packet: Packet) -> dict[str, str]:
     """Return the fields that say where a packet starts. From the outside, only NAT addresses have some."""
@@ -39,7 +41,7 @@ def judge_traces(
         view = response.json()
         receiver = fates[packet].receiver.namespace if packet in fates else None
         if response.is_client_error:
-            is_right = receiver is None and "route" in view["detail"]
+            is_right = receiver is None and any(text in view["detail"] for text in _NO_NEXT_HOP)
         elif view["forth"]["verdict"] == "unknown":
             tally.leave_undecided("trace")
             continue

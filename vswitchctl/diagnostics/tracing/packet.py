@@ -11,8 +11,9 @@ from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, POR
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
-from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.topology import LinuxBridge, Namespace, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
@@ -179,7 +180,28 @@ def next_mac(source: Sender, address: str, to: Sender | None) -> str:
             return well_known
     if _is_link_local(address):
         return _link_local_mac(source, address, to)
-    return _neighbour_mac(source, address, to)
+    via = _static_next_hop(source, address)
+    if not via or via in source.topology.networks[source.network].gateway:
+        return _neighbour_mac(source, address, to)
+    for end, interface in source.topology.endpoints().items():
+        if interface.network == source.network and any(
+            ip_interface(own).ip == ip_address(via) for own in interface.ip
+        ):
+            return source.topology.endpoint_mac(end)
+    return _neighbour_mac(source, via, None)
+
+
+def _static_next_hop(source: Sender, address: str) -> str:
+    """Return the next hop of the namespace's longest route to an address, or '' if no static route wins."""
+    node = source.topology.nodes.get(split_end(source.end).node)
+    if not address or not isinstance(node, Namespace):
+        return ""
+    routes = [(ip_interface(own).network, "") for own in source.own]
+    routes += [
+        (ip_network(route.to), route.via) for route in node.routes if _is_in_own_subnet(source, route.via)
+    ]
+    matching = [(prefix.prefixlen, via) for prefix, via in routes if ip_address(address) in prefix]
+    return max(matching, key=lambda route: route[0], default=(0, ""))[1]
 
 
 def _is_in_own_subnet(endpoint: Sender, address: str) -> bool:
