@@ -111,8 +111,11 @@ class Isolation:
             if a.tenant == b.tenant or (known is not None and names <= known):
                 continue
             pair = expected.pair(a.end, b.end)
+            # If the file gives a sender no way off its LAN, the assumption about uplinks covers the rest.
+            routes = a.sender.routes
+            may_leave = a.network in routers or routes.by_gateway or routes.by_others
             for way in pair.ways:
-                is_outer = (way.targets or way.is_relayed) and pair.is_linked(way)
+                is_outer = (may_leave if way.is_relayed else way.targets) and pair.is_linked(way)
                 if is_outer and any(passages(expected.site, a.sender.party, b.receiver.party, way)):
                     for tenant, other in permutations((a.tenant, b.tenant)):
                         found.setdefault((tenant, other, way.is_certain), set()).update(names)

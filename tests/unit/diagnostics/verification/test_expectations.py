@@ -6,13 +6,19 @@ from typing import Any
 
 import pytest
 
+from tests.support.paths import TOPOLOGIES
 from tests.support.samples.endpoint_pair import pair, rule
+from tests.support.simulation.compiled import allocated
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.packet import next_mac
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
+from vswitchctl.diagnostics.verification.isolation import Isolation
 from vswitchctl.diagnostics.verification.reasons import Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.sample import choose_sample
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.load import load_text
 
 
 def why(topology: Topology, source: str = "a:eth0", to: str = "b:eth0", name: str = "icmp") -> Why:
@@ -186,3 +192,22 @@ def test_expectations_are_held_against_the_rest_of_the_file() -> None:
     ]
     closed = list(find_unmet_expectations(Expectations(pair(rule(action="deny"), **together))))
     assert [(one.source, one.to, one.expected) for one in closed] == [("b:eth0", "a:eth0", True)]
+
+
+@pytest.mark.parametrize(("has_route", "expected"), [(False, "holds"), (True, "unproven")])
+def test_a_lan_is_assumed_to_be_separate_until_a_route_leads_away(has_route: bool, expected: str) -> None:
+    text = (TOPOLOGIES / "site.yaml").read_text()
+    if has_route:
+        text = text.replace("lab-1: {", "lab-1: {routes: [{to: 10.2.0.0/24, via: 10.1.0.254}], ")
+    topology = load_text(text).require()
+    isolation = Isolation(allocated(topology), Expectations(topology), judge=None)
+    isolation._followed["lab"] = 1
+    assert isolation._view("lab", "shop", 0).status == expected
+
+
+def test_a_trace_sends_to_the_next_hop_of_the_longest_static_route() -> None:
+    routes = "routes: [{to: 192.0.2.0/25, via: 10.1.0.13}], "
+    text = (TOPOLOGIES / "site.yaml").read_text().replace("web-1: {", "web-1: {" + routes)
+    sender = Sender(allocated(load_text(text).require()), "web-1:eth0", "br-hv1", 1)
+    assert next_mac(sender, "192.0.2.127", None) == sender.topology.endpoint_mac("web-3:eth0")
+    assert next_mac(sender, "192.0.2.128", None) == sender.topology.gateway_mac("web")
