@@ -2,6 +2,8 @@
 
 Every flow that overrides a verdict matches the audited port: `in_port` in the outbound tables, and `out_port`
 in the inbound tables. No register says that a packet is audited, so audit mode cannot affect another port.
+
+The record is table audit_record. Each of its entries is a learned flow that counts one kind of denied packet.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 from itertools import product
+from typing import NamedTuple
 
 from openflow_apps.acl.directions import FROM, LATER_FRAGMENT, TO, UNTRACKABLE, Direction
 from openflow_apps.acl.gateway_ping import ECHO_REPLIES
@@ -50,6 +53,14 @@ ACK = 0x10
 _CLEAR_VERDICT = [load(bit, 0) for bit in (DENIED, REJECTED, STATELESS_DENIED)]
 
 
+class _Verdict(NamedTuple):
+    """A match for packets that the commit table would drop, and how to record them."""
+
+    match: Match
+    denial: Denial
+    counted: bool
+
+
 def _record_actions(direction: Direction, denial: Denial, *, count: bool = True) -> list[Action]:
     """Return the actions that create the packet's entry, and optionally increase the entry's counter."""
     key = (denial << DENIAL.offset) | (direction.inbound << INBOUND.offset)
@@ -62,19 +73,19 @@ def _record_actions(direction: Direction, denial: Denial, *, count: bool = True)
 
 def _override_templates(direction: Direction) -> Iterator[Template]:
     """Yield one flow for each way in which the ACLs of a direction can drop a packet."""
-    port: Match = {direction.port: Var("port")}
+    port: Match = {direction.port_field: Var("port")}
     yield Template(direction.ct, UNTRACKABLE + 1, port, _record_actions(direction, Denial.NON_IP), NEXT)
     record_invalid = _record_actions(direction, Denial.INVALID)
     yield Template(direction.acl, INVALID + 2, {**port, f.CT_STATE: (INV, INV)}, record_invalid, NEXT)
     if direction.inbound:
         for reply in ECHO_REPLIES:
             yield Template(direction.acl, ENDED + 2, {**port, **reply, REMEMBERED: 0}, record_invalid, NEXT)
-    verdicts: tuple[tuple[Match, Denial, bool], ...] = (
+    verdicts: tuple[_Verdict, ...] = (
         # A later packet is not counted, but it creates the entry if the connection is older than the record.
-        ({DENIED: 1}, Denial.CONNECTION, False),
-        ({DENIED: 1, f.CT_STATE: (0, EST), COMMITTED_MARK: 0}, Denial.CONNECTION, True),
-        ({DENIED: 0, REJECTED: 1}, Denial.STATELESS, True),
-        ({STATELESS_DENIED: 1}, Denial.STATELESS, True),
+        _Verdict({DENIED: 1}, Denial.CONNECTION, counted=False),
+        _Verdict({DENIED: 1, f.CT_STATE: (0, EST), COMMITTED_MARK: 0}, Denial.CONNECTION, counted=True),
+        _Verdict({DENIED: 0, REJECTED: 1}, Denial.STATELESS, counted=True),
+        _Verdict({STATELESS_DENIED: 1}, Denial.STATELESS, counted=True),
     )
     for priority, (verdict, denial, count) in enumerate(verdicts, OVERRIDE):
         record = _record_actions(direction, denial, count=count)
@@ -85,12 +96,19 @@ def _override_templates(direction: Direction) -> Iterator[Template]:
 def _learning_templates(direction: Direction) -> Iterator[Template]:
     """Yield the flows that add entries. The entries outlive these flows, until the daemon has saved them."""
     match: Match = {INTERFACE: Var("interface"), INBOUND: int(direction.inbound)}
-    for version, peer in direction.side.peer.items():
-        ethertype = FAMILIES.get(version)
+    for version, peer in direction.rule_tables.peer.items():
+        ethertype = FAMILIES.get(version)  # It is None if the peer is a MAC address.
         specs = [copy_spec(KEY, KEY), copy_spec(ethertype or f.ETH_TYPE, f.ETH_TYPE), copy_spec(peer, peer)]
         if ethertype:
             specs.append(copy_spec(f.IP_PROTO, f.IP_PROTO))
-        action = learn(AUDIT_RECORD, 1, specs, cookie=Var("learned"), limit=MAX_ENTRIES, delete_learned=False)
+        action = learn(
+            AUDIT_RECORD,
+            priority=1,
+            specs=specs,
+            cookie=Var("learned"),
+            limit=MAX_ENTRIES,
+            delete_learned=False,
+        )
         family: Match = {f.ETH_TYPE: ethertype} if ethertype else {}
         yield Template(AUDIT_LEARNING, 100 if ethertype else 90, {**match, **family}, [action])
 
@@ -101,7 +119,7 @@ def _older_connection_templates(direction: Direction) -> Iterator[Template]:
     Conntrack would take the server for the client. The client's next segment creates the correct entry.
     """
     for ethertype in IPS:
-        match: Match = {direction.port: Var("port"), ASKING: 0, **unknown_server_segment(ethertype)}
+        match: Match = {direction.port_field: Var("port"), ASKING: 0, **unknown_server_segment(ethertype)}
         yield Template(direction.commit, OVERRIDE + 10, match, _CLEAR_VERDICT, NEXT)
 
 
@@ -117,10 +135,13 @@ def _port_templates(covers_in: bool, covers_out: bool) -> TemplateSet:
 
 
 def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
-    mark = cookie(acl.owner)
+    flow_cookie = cookie(acl.owner)
     templates = _port_templates(acl.coverage.covers_in, acl.coverage.covers_out)
-    interface_hash = (mark ^ MAGIC) >> RULE_BITS
-    return templates(mark, port=ofport, interface=interface_hash, learned=cookie(acl.owner, LEARNED_RULE))
+    # Only the hash of the owner remains of a cookie without its first byte and its rule number.
+    interface_hash = (flow_cookie ^ MAGIC) >> RULE_BITS
+    return templates(
+        flow_cookie, port=ofport, interface=interface_hash, learned=cookie(acl.owner, LEARNED_RULE)
+    )
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -130,7 +151,8 @@ def _port_part(port: SwitchPort) -> Part:
 def _key_sources() -> Iterator[tuple[int, Match, list[Action]]]:
     """Yield the priority, the match and the actions of each flow that finds the port or the ICMP type.
 
-    Conntrack is the preferred source, because Open vSwitch hides the ports of a fragment.
+    Conntrack is the preferred source, because Open vSwitch hides the ports of a fragment. From lowest to
+    highest priority, the flows match any packet, a tracked packet, a reply and an invalid TCP segment.
     """
     valid, mask = f.CT_VALID
     is_reply = load(REPLY, 1)
@@ -160,6 +182,7 @@ def _key_sources() -> Iterator[tuple[int, Match, list[Action]]]:
 def _shared_flows(owner: Owner) -> Iterator[Entry]:
     for priority, match, actions in _key_sources():
         yield Template(AUDIT_KEY, priority, match, actions, AUDIT_LEARNING)(cookie(owner))
+    # A later fragment has no ports, so it is not recorded.
     for ethertype in IPS:
         later_fragment: Match = {f.ETH_TYPE: ethertype, f.IP_FRAG: LATER_FRAGMENT}
         yield Template(AUDIT_KEY, 150, later_fragment, [load(KEY, 0)])(cookie(owner))

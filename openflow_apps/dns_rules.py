@@ -45,6 +45,11 @@ from vswitchctl.pipeline.tables import (
 )
 
 # The priorities in table dns_connection.
+# - `CLOSED` is for destinations that no DNS name may open. They skip the lookup.
+# - `LABELLED` is for connections whose ct_label already holds a name.
+# - `RENEWED` is for connections that lost their label in a live migration.
+# - `REPLY` is for replies, which need no name.
+# - `LOOK_UP` is for all other packets, whose destination is looked up in table dns_learned.
 CLOSED = 400
 LABELLED = 300
 RENEWED = 250
@@ -71,39 +76,51 @@ in lib/meta-flow.c of Open vSwitch.
 """
 
 
-def _shared_flows(owner: Owner, closed: Sequence[str]) -> Iterator[Flow]:
-    mark = cookie(owner)
-    for prefix in map(ip_network, closed):
+def _shared_flows(owner: Owner, closed_prefixes: Sequence[str]) -> Iterator[Flow]:
+    flow_cookie = cookie(owner)
+    for prefix in map(ip_network, closed_prefixes):
         destination = int(prefix.network_address), int(prefix.netmask)
-        match: Match = {f.ETH_TYPE: FAMILIES[prefix.version], FROM.side.peer[prefix.version]: destination}
-        yield flow(DNS_CONNECTION, CLOSED, match, (), ACL_FROM, cookie=mark)
+        match: Match = {
+            f.ETH_TYPE: FAMILIES[prefix.version],
+            FROM.rule_tables.peer[prefix.version]: destination,
+        }
+        yield flow(DNS_CONNECTION, CLOSED, match, (), ACL_FROM, cookie=flow_cookie)
     # After a migration, the userspace datapath creates the entry anew and passes the packet here again.
     renewed: Match = {DNS_LABELLED: 1, NAME_LABEL: 0}
-    yield flow(DNS_CONNECTION, RENEWED, renewed, [load(DNS_UNLABELLED, 1)], ACL_FROM, cookie=mark)
-    yield flow(DNS_CONNECTION, REPLY, {f.CT_STATE: (RPL, RPL)}, (), ACL_FROM, cookie=mark)
-    yield flow(DNS_CONNECTION, 0, {}, (), ACL_FROM, cookie=mark)
-    yield from _labelling_flows(mark)
+    yield flow(DNS_CONNECTION, RENEWED, renewed, [load(DNS_UNLABELLED, 1)], ACL_FROM, cookie=flow_cookie)
+    yield flow(DNS_CONNECTION, REPLY, {f.CT_STATE: (RPL, RPL)}, (), ACL_FROM, cookie=flow_cookie)
+    yield flow(DNS_CONNECTION, 0, {}, (), ACL_FROM, cookie=flow_cookie)
+    yield from _labelling_flows(flow_cookie)
 
 
-def _labelling_flows(mark: int) -> Iterator[Flow]:
+def _labelling_flows(flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows that store the DNS name in the ct_label of an allowed connection."""
     store_name = move(DNS_NAME, NAME_LABEL)
     allowed: Match = {DNS_UNLABELLED: 1, DENIED: 0}
     for ip in IPS:
         for priority, match, actions in FROM.openings(ip, store_name):
             opening: Match = {**match, **allowed, f.CT_STATE: (NEW, NEW | REL), ENDED_MARK: 0}
-            yield flow(COMMIT_FROM, LABEL_NEW + priority - ALLOWED, opening, actions, NEXT, cookie=mark)
+            # The labelling flows keep the order of the ordinary flows, whose lowest priority is `ALLOWED`.
+            label_priority = LABEL_NEW + (priority - ALLOWED)
+            yield flow(COMMIT_FROM, label_priority, opening, actions, NEXT, cookie=flow_cookie)
         established: Match = {**allowed, f.ETH_TYPE: ip, f.CT_STATE: (EST, EST | REL)}
         label = clone(ct(ZONE, commit=True, execute=[store_name]))
         actions = [label, load(DNS_UNLABELLED, 0), resubmit(COMMIT_FROM)]
-        yield flow(COMMIT_FROM, LABEL_OLD, established, actions, cookie=mark)
+        yield flow(COMMIT_FROM, LABEL_OLD, established, actions, cookie=flow_cookie)
 
 
 def _set_flows(owner: Owner, number: int, rules: Sequence[AclRule]) -> Iterator[Flow]:
-    mark = cookie(owner)
+    """Yield the flows that find a packet's DNS name for the rules of the ACL set `number`."""
+    flow_cookie = cookie(owner)
     for name in {name for rule in rules for name in rule.dns_names}:
-        known = [load(DNS_NAME, name), load(DNS_LABELLED, 1)]
+        restore_name = [load(DNS_NAME, name), load(DNS_LABELLED, 1)]
         yield flow(
-            DNS_CONNECTION, LABELLED, {ACL_SET: number, NAME_LABEL: name}, known, ACL_FROM, cookie=mark
+            DNS_CONNECTION,
+            LABELLED,
+            {ACL_SET: number, NAME_LABEL: name},
+            restore_name,
+            ACL_FROM,
+            cookie=flow_cookie,
         )
     # Each hit overwrites the register, so the rule that comes first in the ACL is tried last.
     attempts: list[Action] = []
@@ -115,9 +132,11 @@ def _set_flows(owner: Owner, number: int, rules: Sequence[AclRule]) -> Iterator[
         for family in rule.families:
             for service in service_matches(rule, family):
                 match: Match = {ACL_SET: number, DNS_RULE: index, **service}
-                yield flow(DNS_RULES, LOOK_UP, match, [*_READ_DESTINATION[family], *lookups], cookie=mark)
+                yield flow(
+                    DNS_RULES, LOOK_UP, match, [*_READ_DESTINATION[family], *lookups], cookie=flow_cookie
+                )
     actions = [*attempts, load(_ALL_SCRATCH, 0)]
-    yield flow(DNS_CONNECTION, LOOK_UP, {ACL_SET: number}, actions, ACL_FROM, cookie=mark)
+    yield flow(DNS_CONNECTION, LOOK_UP, {ACL_SET: number}, actions, ACL_FROM, cookie=flow_cookie)
 
 
 def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Flow]:
@@ -147,18 +166,20 @@ class DnsRules:
         return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        closed = switch.features.get("dns_rules")
-        if not closed:
+        closed_prefixes = switch.features.get("dns_rules")
+        if not closed_prefixes:
             return
-        numbers = set()
+        sets_with_names = set()
         for acl_set in switch.acl_sets:
             rules = _rules_with_names(acl_set)
             if rules:
-                numbers.add(acl_set.number)
+                sets_with_names.add(acl_set.number)
                 yield Part(("set", acl_set.number), (acl_set.owner, acl_set.number, rules), _set_flows)
-        if numbers:
-            yield Part("shared", (switch.owner, closed), _shared_flows)
-            yield Parts([port for port in switch.ports if port.acl and port.acl.set in numbers], _port_part)
+        if sets_with_names:
+            yield Part("shared", (switch.owner, closed_prefixes), _shared_flows)
+            yield Parts(
+                [port for port in switch.ports if port.acl and port.acl.set in sets_with_names], _port_part
+            )
 
 
 APP = DnsRules()

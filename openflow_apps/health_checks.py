@@ -47,10 +47,13 @@ RELAYED = 120
 
 
 KNOWN = 100
+"""The priority of the ordinary flows in tables classify and check_to."""
 
+# Probes use the source ports from 32768 upwards, of which each probing bridge has an equal range.
 _FIRST_PORT = 0x8000
 _PORTS_PER_BRIDGE = _FIRST_PORT // MAX_PROBING_BRIDGES
 _ANY_PROBE_PORT = (_FIRST_PORT, _FIRST_PORT)
+# The bridge's number is in the lowest bits of its MAC address. The mask selects all other bits.
 _MAC_MASK = (1 << 48) - MAX_PROBING_BRIDGES
 _NUMBER_BITS = MAX_PROBING_BRIDGES.bit_length() - 1
 _NUMBER_IN_PORT = Bits(f.TCP_DST, _PORTS_PER_BRIDGE.bit_length() - 1, _NUMBER_BITS, "tcp_dst")
@@ -120,7 +123,7 @@ def source_ports(number: int) -> range:
 
 
 def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
-    mark = cookie(port.owner)
+    flow_cookie = cookie(port.owner)
     arp_reply = [
         set_field(f.ETH_SRC, _NAMESPACE_GATEWAY_MAC),
         set_field(f.ETH_DST, NAMESPACE_MAC),
@@ -131,28 +134,30 @@ def _namespace_flows(port: ProbePort) -> Iterator[Flow]:
         set_field(f.ARP_TPA, int(NAMESPACE_ADDRESS)),
         in_port(),
     ]
-    yield flow(CLASSIFY, KNOWN, {f.IN_PORT: port.ofport}, goto=CHECK_FROM, cookie=mark)
+    yield flow(CLASSIFY, KNOWN, {f.IN_PORT: port.ofport}, goto=CHECK_FROM, cookie=flow_cookie)
     arp: Match = {f.IN_PORT: port.ofport, f.ETH_TYPE: f.ETH_TYPE_ARP}
-    yield flow(CHECK_FROM, NAMESPACE, arp, arp_reply, cookie=mark)
+    yield flow(CHECK_FROM, NAMESPACE, arp, arp_reply, cookie=flow_cookie)
 
 
 def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
     network = links.network
-    mark = cookie(network.owner)
+    flow_cookie = cookie(network.owner)
     # Each field has its own priority, because OpenFlow does not define the order of overlapping flows.
     for offset, field in enumerate((f.ETH_SRC, f.ETH_DST), 1):
         match: Match = {NETWORK: network.tag, field: (network.first_mac, _MAC_MASK)}
-        yield flow(CT_FROM, DIVERTED + offset, match, goto=CHECK_FROM, cookie=mark)
+        yield flow(CT_FROM, DIVERTED + offset, match, goto=CHECK_FROM, cookie=flow_cookie)
     for ofport in links.ofports:
-        yield flow(CHECK_FROM, RELAYED, {NETWORK: network.tag, f.IN_PORT: ofport}, goto=CHECK_TO, cookie=mark)
+        yield flow(
+            CHECK_FROM, RELAYED, {NETWORK: network.tag, f.IN_PORT: ofport}, goto=CHECK_TO, cookie=flow_cookie
+        )
     for number, ofport in links.returns:
         match = {NETWORK: network.tag, f.ETH_DST: network.first_mac + number, **_TCP}
-        yield flow(CHECK_TO, KNOWN, match, [load(OUT_PORT, ofport)], OUTPUT, cookie=mark)
+        yield flow(CHECK_TO, KNOWN, match, [load(OUT_PORT, ofport)], OUTPUT, cookie=flow_cookie)
 
 
 def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
     network = target.network
-    mark = cookie(network.owner)
+    flow_cookie = cookie(network.owner)
     to_target: Match = {**_TCP, f.IPV4_DST: target.address, f.TCP_DST: target.port}
     probe: Match = {
         **to_target,
@@ -170,16 +175,18 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
         f.TCP_DST: _ANY_PROBE_PORT,
     }
     if target.ofport is not None:
-        yield flow(CHECK_TO, KNOWN, probe, [load(OUT_PORT, target.ofport)], QOS_TO, cookie=mark)
+        yield flow(CHECK_TO, KNOWN, probe, [load(OUT_PORT, target.ofport)], QOS_TO, cookie=flow_cookie)
     if target.edge_ofport is not None:
         from_target: Match = {**reply, f.IN_PORT: target.edge_ofport}
-        yield flow(CT_FROM, DIVERTED, from_target, goto=CHECK_FROM, cookie=mark)
+        yield flow(CT_FROM, DIVERTED, from_target, goto=CHECK_FROM, cookie=flow_cookie)
+        # Address the reply to the probing bridge, whose number is part of the reply's destination port.
         actions = [set_field(f.ETH_DST, network.first_mac), move(_NUMBER_IN_PORT, _NUMBER_IN_MAC)]
-        yield flow(CHECK_FROM, REPLY, from_target, actions, CHECK_TO, cookie=mark)
+        yield flow(CHECK_FROM, REPLY, from_target, actions, CHECK_TO, cookie=flow_cookie)
         if target.ofport is not None and target.ofport != target.edge_ofport:
+            # The target is migrating. Deliver a probe locally if the other bridge has passed it here.
             relayed: Match = {**probe, f.IN_PORT: target.ofport}
             yield flow(
-                CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=mark
+                CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=flow_cookie
             )
     prober = target.prober
     if prober is not None:
@@ -191,14 +198,19 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
             set_field(f.IPV4_SRC, target.gateway),
         ]
         yield flow(
-            CHECK_FROM, NAMESPACE, {**to_target, f.IN_PORT: prober.ofport}, actions, CHECK_TO, cookie=mark
+            CHECK_FROM,
+            NAMESPACE,
+            {**to_target, f.IN_PORT: prober.ofport},
+            actions,
+            CHECK_TO,
+            cookie=flow_cookie,
         )
         actions = [
             set_field(f.ETH_DST, NAMESPACE_MAC),
             set_field(f.IPV4_DST, int(NAMESPACE_ADDRESS)),
             output(prober.ofport),
         ]
-        yield flow(CHECK_TO, KNOWN, {**reply, f.ETH_DST: mac}, actions, cookie=mark)
+        yield flow(CHECK_TO, KNOWN, {**reply, f.ETH_DST: mac}, actions, cookie=flow_cookie)
 
 
 @dataclass(frozen=True)

@@ -53,6 +53,10 @@ _SYN = 2
 _RST = 4
 _ACK = 16
 
+_MIN_TCP_HEADER_BYTES = 20
+_MAX_WINDOW = 0xFFFF
+_SEQUENCE_MASK = 0xFFFFFFFF
+
 
 def reject(frame: bytes) -> bytes | None:
     """Return the TCP reset or ICMP error that rejects a frame on behalf of its receiver."""
@@ -72,17 +76,22 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
     The receiver's window size is unknown, so its ACK uses the maximum.
     """
     packet = read_ip(frame)
-    if packet is None or packet.protocol != TCP or not packet.first or len(packet.payload) < 20:
+    if (
+        packet is None
+        or packet.protocol != TCP
+        or not packet.first
+        or len(packet.payload) < _MIN_TCP_HEADER_BYTES
+    ):
         return None
     src_port, dst_port, seq, ack, offset, flags, window = unpack_from(">HHIIBBH", packet.payload)
     if flags & (_FIN | _SYN | _RST | _ACK) != _ACK:
         return None
-    header_length = (offset >> 4) * 4
-    next_seq = (seq + packet.length - header_length) & 0xFFFFFFFF
+    header_length = _tcp_header_bytes(offset)
+    next_seq = (seq + packet.length - header_length) & _SEQUENCE_MASK
     reverse = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
     return (
-        _build_segment(packet, dst_port, src_port, ack, next_seq, _ACK, 0xFFFF),
-        _build_segment(reverse, src_port, dst_port, next_seq, ack, _ACK, window),
+        _build_segment(packet, dst_port, src_port, seq=ack, ack=next_seq, flags=_ACK, window=_MAX_WINDOW),
+        _build_segment(reverse, src_port, dst_port, seq=next_seq, ack=ack, flags=_ACK, window=window),
     )
 
 
@@ -92,13 +101,20 @@ def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
     `older` is subtracted from the acknowledgement number.
     """
     packet = read_ip(frame)
-    if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:
+    if (
+        packet is None
+        or packet.protocol != TCP
+        or not _may_reply_to(packet)
+        or len(packet.payload) < _MIN_TCP_HEADER_BYTES
+    ):
         return None
     src_port, dst_port, seq, ack, _, flags = unpack_from(">HHIIBB", packet.payload)
     if flags & (_SYN | _RST | _ACK) != _ACK:
         return None
-    acknowledged = (seq - older) & 0xFFFFFFFF
-    return _build_segment(packet, dst_port, src_port, ack, acknowledged, _ACK, 0xFFFF)
+    acknowledged = (seq - older) & _SEQUENCE_MASK
+    return _build_segment(
+        packet, dst_port, src_port, seq=ack, ack=acknowledged, flags=_ACK, window=_MAX_WINDOW
+    )
 
 
 def icmp_error(
@@ -134,15 +150,23 @@ def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> byte
     return frames.neighbour_advertisement(Station(mac, ip), router=router)
 
 
+def _tcp_header_bytes(offset: int) -> int:
+    """Decode the byte whose upper four bits hold the length of a TCP header in 32-bit words."""
+    return (offset >> 4) * 4
+
+
 def _may_reply_to(packet: IpPacket) -> bool:
     """Check whether a packet may get a reply.
 
     The packet must be unicast and have a valid source address. A fragment must be the first fragment.
     """
+    # The lowest bit of the first byte marks a multicast MAC address.
     is_multicast = (packet.src_mac[0] | packet.dst_mac[0]) & 1
     if packet.version == 4:
+        # The first byte is 0 for an unspecified address, 127 for loopback, and at least 224 for multicast.
         valid_addresses = 0 < packet.src[0] < 224 and packet.src[0] != 127 and packet.dst[0] < 224
     else:
+        # The first byte is 0xFF for multicast, and all bytes are 0 for the unspecified address.
         valid_addresses = packet.src[0] != 0xFF and any(packet.src) and packet.dst[0] != 0xFF
     return valid_addresses and not is_multicast and packet.first
 
@@ -159,17 +183,18 @@ def _is_error(packet: IpPacket) -> bool:
 
 def _build_reset(packet: IpPacket) -> bytes | None:
     """Return the TCP reset with which a closed port replies to a segment (RFC 9293 section 3.10.7.1)."""
-    if not _may_reply_to(packet) or len(packet.payload) < 20:
+    if not _may_reply_to(packet) or len(packet.payload) < _MIN_TCP_HEADER_BYTES:
         return None
     src_port, dst_port, seq, ack, offset, flags = unpack_from(">HHIIBB", packet.payload)
-    header_length = (offset >> 4) * 4
+    header_length = _tcp_header_bytes(offset)
     data_length = packet.length - header_length
-    if flags & _RST or header_length < 20 or data_length < 0:
+    if flags & _RST or header_length < _MIN_TCP_HEADER_BYTES or data_length < 0:
         return None
     if flags & _ACK:
         return _build_segment(packet, dst_port, src_port, seq=ack, ack=0, flags=_RST, window=0)
+    # The flags SYN and FIN each take one sequence number.
     length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
-    next_seq = (seq + length) & 0xFFFFFFFF
+    next_seq = (seq + length) & _SEQUENCE_MASK
     return _build_segment(packet, dst_port, src_port, seq=0, ack=next_seq, flags=_RST | _ACK, window=0)
 
 

@@ -1,5 +1,8 @@
 """The app that keeps endpoints away from the host through which their router reaches the outside.
 
+The guard is table exit_guard. It drops the packets to the host's own addresses, to the other hosts (peers)
+and to private prefixes, except for replies and forwarded ports.
+
 The host masquerades the packets, so other hosts would take them for the host's own. These flows do not depend
 on the host's firewall or on the daemon. See docs/design/through-host.md.
 """
@@ -36,54 +39,62 @@ OUTSIDE = 50
 _FAMILIES = {4: (f.ETH_TYPE_IPV4, f.IPV4_SRC, f.IPV4_DST), 6: (f.ETH_TYPE_IPV6, f.IPV6_SRC, f.IPV6_DST)}
 
 
-def _from(prefix: IPv4Network | IPv6Network) -> Match:
+def _match_source(prefix: IPv4Network | IPv6Network) -> Match:
     eth_type, source, _ = _FAMILIES[prefix.version]
     return {f.ETH_TYPE: eth_type, source: (int(prefix.network_address), int(prefix.netmask))}
 
 
-def _to(prefix: IPv4Network | IPv6Network) -> Match:
+def _match_destination(prefix: IPv4Network | IPv6Network) -> Match:
     eth_type, _, destination = _FAMILIES[prefix.version]
     return {f.ETH_TYPE: eth_type, destination: (int(prefix.network_address), int(prefix.netmask))}
 
 
 def _entry_flows(uplink: GuardedExit) -> Iterator[Flow]:
-    """Yield the flows that lead to the guard. They track IPv6 connections, as NAT does for IPv4."""
-    mark = cookie(uplink.owner)
-    yield flow(CT_TO, TO_GUARD, {OUT_PORT: uplink.ofport}, (), EXIT_GUARD, cookie=mark)
+    """Yield the flows that lead to the guard. They track IPv6 connections, as NAT does for IPv4.
+
+    `uplink.sources` lists the IPv6 prefixes that may leave. Without any, there is nothing to track.
+    """
+    flow_cookie = cookie(uplink.owner)
+    yield flow(CT_TO, TO_GUARD, {OUT_PORT: uplink.ofport}, (), EXIT_GUARD, cookie=flow_cookie)
     if not uplink.sources:
         return
     for address in (*uplink.guard.own, *uplink.guard.peers):
         if address.version == 6:
-            inbound: Match = {f.IN_PORT: uplink.ofport, **_from(address)}
-            yield flow(CT_FROM, TO_GUARD, inbound, [ct(uplink.zone, commit=True)], NEXT, cookie=mark)
-            outbound: Match = {OUT_PORT: uplink.ofport, **_to(address)}
+            inbound: Match = {f.IN_PORT: uplink.ofport, **_match_source(address)}
+            yield flow(CT_FROM, TO_GUARD, inbound, [ct(uplink.zone, commit=True)], NEXT, cookie=flow_cookie)
+            outbound: Match = {OUT_PORT: uplink.ofport, **_match_destination(address)}
             track = [ct_clear(), ct(uplink.zone, table=EXIT_GUARD)]
-            yield flow(CT_TO, TO_GUARD + 1, outbound, track, cookie=mark)
+            yield flow(CT_TO, TO_GUARD + 1, outbound, track, cookie=flow_cookie)
 
 
 def _passing_packets(uplink: GuardedExit) -> Iterator[tuple[int, Match]]:
+    """Yield the priority and the match of each flow that lets packets pass the guard."""
     ipv4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
     for address in (*uplink.guard.own, *uplink.guard.peers):
         if address.version == 4 or uplink.sources:
-            yield REPLIES, {**_to(address), f.CT_STATE: REPLY}
+            yield REPLIES, {**_match_destination(address), f.CT_STATE: REPLY}
     for protocol, port, mask in uplink.ports:
         yield FORWARDED, {**ipv4, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
     yield OUTSIDE, ipv4
     for prefix in uplink.sources:
-        yield OUTSIDE, _from(prefix)
+        yield OUTSIDE, _match_source(prefix)
 
 
 def _guard_flows(uplink: GuardedExit) -> Iterator[Flow]:
     port: Match = {OUT_PORT: uplink.ofport}
-    mark = cookie(uplink.owner)
+    flow_cookie = cookie(uplink.owner)
     guard = uplink.guard
     for priority, match in _passing_packets(uplink):
-        yield flow(EXIT_GUARD, priority, {**port, **match}, (), NEXT, cookie=mark)
-    closed = (GuardRule.PRIVATE, guard.private), (GuardRule.PEER, guard.peers), (GuardRule.OWN, guard.own)
-    for priority, prefixes in closed:
+        yield flow(EXIT_GUARD, priority, {**port, **match}, (), NEXT, cookie=flow_cookie)
+    dropped_destinations = (
+        (GuardRule.PRIVATE, guard.private),
+        (GuardRule.PEER, guard.peers),
+        (GuardRule.OWN, guard.own),
+    )
+    for priority, prefixes in dropped_destinations:
         for prefix in prefixes:
-            yield flow(EXIT_GUARD, priority, {**port, **_to(prefix)}, cookie=mark)
-    yield flow(EXIT_GUARD, GuardRule.OTHER_SOURCE, port, cookie=mark)
+            yield flow(EXIT_GUARD, priority, {**port, **_match_destination(prefix)}, cookie=flow_cookie)
+    yield flow(EXIT_GUARD, GuardRule.OTHER_SOURCE, port, cookie=flow_cookie)
 
 
 @dataclass(frozen=True)

@@ -43,16 +43,16 @@ FORGED = 200
 It is higher than the priority of the normal forwarding flows in table `output`.
 """
 
-_OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
-_NATIVE = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
-_IN = {
+_LOCAL_TO_NIC = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
+_NATIVE_VLAN = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
+_TUNNEL_TO_LOCAL = {
     version: Template(
         UNDERLAY,
         TUNNEL,
-        {IN_PORT: Var("port"), ETH_TYPE: dl_type, IP_PROTO: PROTO_UDP, UDP_DST: Var("udp")},
+        {IN_PORT: Var("port"), ETH_TYPE: ethertype, IP_PROTO: PROTO_UDP, UDP_DST: Var("udp")},
         [output(OFPP_LOCAL)],
     )
-    for version, dl_type in FAMILIES.items()
+    for version, ethertype in FAMILIES.items()
 }
 _FORGED = {
     version: Template(
@@ -61,14 +61,14 @@ _FORGED = {
         {
             NETWORK: Var("network"),
             ETH_DST: Var("mac"),
-            ETH_TYPE: dl_type,
+            ETH_TYPE: ethertype,
             IP_PROTO: PROTO_UDP,
             UDP_DST: Var("udp"),
         },
     )
-    for version, dl_type in FAMILIES.items()
+    for version, ethertype in FAMILIES.items()
 }
-_NEIGHBOUR = {
+_NEIGHBOUR_TO_LOCAL = {
     4: Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port"), ETH_TYPE: ETH_TYPE_ARP}, [output(OFPP_LOCAL)]),
     6: Template(
         UNDERLAY,
@@ -85,6 +85,7 @@ _NEIGHBOUR = {
 
 
 def drop_forged_packets(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[Flow]:
+    """Yield the flows that drop an endpoint's packets which the switch would take for tunnel packets."""
     for network in networks:
         if network.tag in guard.exempt:
             continue
@@ -107,18 +108,18 @@ class Underlay:
         """
         for switch_port in switch.ports:
             if switch_port.native is not None:
-                yield _NATIVE(cookie(switch_port.owner), port=switch_port.ofport, to=switch_port.native)
+                yield _NATIVE_VLAN(cookie(switch_port.owner), port=switch_port.ofport, to=switch_port.native)
         if switch.tunnel_guard is not None:
             yield from drop_forged_packets(switch.networks, switch.tunnel_guard)
         if switch.underlay is None:
             return
-        mark = cookie(switch.owner)
+        flow_cookie = cookie(switch.owner)
         port, versions, udp_ports = switch.underlay
-        yield _OUT(mark, port=port)
+        yield _LOCAL_TO_NIC(flow_cookie, port=port)
         for version in versions:
-            yield _NEIGHBOUR[version](mark, port=port)
+            yield _NEIGHBOUR_TO_LOCAL[version](flow_cookie, port=port)
             for udp_port in udp_ports:
-                yield _IN[version](mark, port=port, udp=udp_port)
+                yield _TUNNEL_TO_LOCAL[version](flow_cookie, port=port, udp=udp_port)
 
 
 APP = Underlay()

@@ -45,13 +45,16 @@ def _cached_rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry
 
 @function_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
-    """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes."""
+    """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes.
+
+    The arguments serve only as the key under which `function_cache` finds this cache.
+    """
     return Latest(_rule_flows)
 
 
 def _rule_flows(rule: AclRule, number: int, audited: bool) -> tuple[Entry, ...]:
     direction = TO if rule.inbound else FROM
-    return tuple(direction.rule(rule, number, audited))
+    return tuple(direction.rule_flows(rule, number, audited))
 
 
 def _default_flows(
@@ -63,7 +66,7 @@ def _default_flows(
     """
     for direction, name, last in ((FROM, "out", last_out), (TO, "in", last_in)):
         if last is None:
-            yield from direction.open(number, cookie(owner))
+            yield from direction.allow_all(number, cookie(owner))
         else:
             yield direction.default_deny(number, cookie(last, DEFAULT_DENY_RULES[name]))
 
@@ -74,9 +77,9 @@ def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
     A group is compiled again only if its rule changes.
     """
     number = acl_set.number
-    last_owners = {rule.inbound: rule.owner for rule in acl_set.rules}
-    last_in = last_owners.get(True)
-    last_out = last_owners.get(False)
+    last_owners = {"in" if rule.inbound else "out": rule.owner for rule in acl_set.rules}
+    last_in = last_owners.get("in")
+    last_out = last_owners.get("out")
     yield Part((number, "default"), (number, acl_set.owner, last_in, last_out), _default_flows)
     for rule in acl_set.rules:
         yield Part((number, rule.position), (rule, number, acl_set.audited), _cached_rule_flows)
@@ -84,7 +87,7 @@ def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
 
 def _connection_state_flows(owner: Owner) -> Iterator[Flow]:
     for direction in (FROM, TO):
-        yield from direction.states(cookie(owner))
+        yield from direction.state_flows(cookie(owner))
     yield from echo_reply_flows(cookie(owner))
 
 
@@ -112,6 +115,7 @@ class Acl:
             yield Part("deferred drops", (switch.owner,), _deferred_drop_flows)
         for acl_set in switch.acl_sets:
             yield from _acl_set_parts(acl_set)
+        # The connections of these ports are transferred to this host in a live migration.
         for port in switch.carried:
             yield Part(("carried", port.zone), (port,), renewing)
 

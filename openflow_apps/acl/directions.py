@@ -23,7 +23,7 @@ from openflow_apps.acl.rules import (
     RuleTables,
     flows_of_rule,
 )
-from openflow_apps.acl.unfiltered import UNFILTERED, exempt_matches, unicast_dhcp_flows
+from openflow_apps.acl.unfiltered import ETHERNET, UNFILTERED, exempt_matches, unicast_dhcp_flows
 from openflow_apps.conntrack import recovered_connections
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
@@ -102,6 +102,10 @@ ENDED_MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
 The bit is set when an ACL denies a packet from the connection's client.
 """
 
+# The values and masks of ct_mark that test `ENDED_MARK`.
+_IS_ENDED = (1, 1)
+_NOT_ENDED = (0, 1)
+
 OPENER_MARK = Bits(f.CT_MARK, 1, 1, "ct_mark")
 """The ct_mark bit that marks a connection as outbound.
 
@@ -116,21 +120,38 @@ def _match_flags(*flags: int) -> tuple[int, int]:
 
 
 class Direction:
-    """The ACL tables and flow templates for either inbound or outbound packets."""
+    """The ACL tables and flow templates for either inbound or outbound packets.
+
+    `port_field` holds the port of the filtered interface. `RuleTables` explains `peer`.
+    """
 
     def __init__(
-        self, tables: tuple[Table, Table, Table, Table, Table], port: Field | Bits, peer: dict[int, Field]
+        self,
+        *,
+        ct_table: Table,
+        set_table: Table,
+        acl_table: Table,
+        commit_table: Table,
+        next_table: Table,
+        port_field: Field | Bits,
+        peer: dict[int, Field],
     ) -> None:
-        self.ct, self.set, self.acl, self.commit, self.next = tables
-        self.side = RuleTables(self.acl, self.commit, self.next, peer)
-        self.port = port
-        self.inbound = port is OUT_PORT
-        entering = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
-        tracked = [Template(self.ct, TRACKED, {port: Var("port"), f.ETH_TYPE: ip}, entering) for ip in IPS]
+        self.ct = ct_table
+        self.set = set_table
+        self.acl = acl_table
+        self.commit = commit_table
+        self.next = next_table
+        self.rule_tables = RuleTables(self.acl, self.commit, self.next, peer)
+        self.port_field = port_field
+        self.inbound = port_field is OUT_PORT
+        to_conntrack = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
+        tracked = [
+            Template(self.ct, TRACKED, {port_field: Var("port"), f.ETH_TYPE: ip}, to_conntrack) for ip in IPS
+        ]
         select_acl_set = Template(
-            self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
+            self.set, TRACKED, {port_field: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
         )
-        untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
+        untrackable = Template(self.ct, UNTRACKABLE, {port_field: Var("port")})
         # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
         drop_own_flood = []
         if self.inbound:
@@ -146,12 +167,12 @@ class Direction:
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
-            *self._unfiltered(),
+            *self._exemption_templates(),
             *self._untracked_icmp_templates(),
             *self._commit_templates(),
             *recovered.templates(),
         ]
-        self._states = [
+        self._acl_table_templates = [
             *self._state_templates(),
             *recovered.unanswered(),
             Template(self.acl, DEFAULT, {}, [load(DENIED, 1)], goto=self.commit),
@@ -159,7 +180,7 @@ class Direction:
         self._rejecting = list(self._reject_templates())
         self._default_templates = [Template(table, DEFAULT, {}, goto=NEXT) for table in (self.ct, self.set)]
 
-    def _unfiltered(self) -> Iterator[Template]:
+    def _exemption_templates(self) -> Iterator[Template]:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
     def _untracked_icmp_templates(self) -> Iterator[Template]:
@@ -182,23 +203,23 @@ class Direction:
         """
         yield Template(self.acl, INVALID, {f.CT_STATE: _match_flags(INV)})
         for state_flag in (RPL, REL):
-            yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: (1, 1)})
+            yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: _IS_ENDED})
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(EST, RPL)}, goto=NEXT)
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(NEW, REL)}, goto=self.commit)
         yield Template(self.acl, REPLY - 1, {f.CT_STATE: _match_flags(REL)}, goto=NEXT)
         for ip in IPS:
-            later: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER_FRAGMENT}
-            ended: Match = {**later, f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
+            later_fragment: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER_FRAGMENT}
+            ended: Match = {**later_fragment, f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
             yield Template(self.acl, ENDED, ended)
-            yield Template(self.acl, REPLY - 2, later, goto=self.commit)
+            yield Template(self.acl, REPLY - 2, later_fragment, goto=self.commit)
 
     def _commit_templates(self) -> Iterator[Template]:
         """Yield the flow templates that add allowed connections to conntrack.
 
         The flows also block or unblock an existing connection if the ACL rules have changed.
         """
-        established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (0, 1)}
-        ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
+        established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _NOT_ENDED}
+        ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
         end = [load(ENDED_MARK, 1)]
         resume = [load(ENDED_MARK, 0)]
         record_commit = [] if self.inbound else [record_commit_action()]
@@ -212,8 +233,8 @@ class Direction:
             data_connection: Match = {**family, f.CT_STATE: _match_flags(NEW, REL)}
             yield Template(self.commit, RELATED, data_connection, [ct(ZONE, commit=True)], goto=NEXT)
             allowed_again: Match = {**family, **ended}
-            reply_actions = [ct(ZONE, commit=True, execute=resume), *record_commit]
-            yield Template(self.commit, ALLOWED, allowed_again, reply_actions, goto=NEXT)
+            resume_actions = [ct(ZONE, commit=True, execute=resume), *record_commit]
+            yield Template(self.commit, ALLOWED, allowed_again, resume_actions, goto=NEXT)
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
@@ -224,9 +245,9 @@ class Direction:
         new: Match = {f.ETH_TYPE: ethertype, f.CT_STATE: _match_flags(NEW)}
         record_commit = [] if self.inbound else [record_commit_action()]
         yield ALLOWED, new, [ct(ZONE, commit=True, execute=marks), *record_commit]
-        for protocol, (port, server) in HELPERS.items():
-            commit = ct(ZONE, commit=True, execute=marks, helper=server)
-            yield WITH_HELPER, {**new, f.IP_PROTO: protocol, port: server}, [commit]
+        for protocol, (server_field, server_port) in HELPERS.items():
+            commit = ct(ZONE, commit=True, execute=marks, helper=server_port)
+            yield WITH_HELPER, {**new, f.IP_PROTO: protocol, server_field: server_port}, [commit]
 
     def _reject_templates(self) -> Iterator[Template]:
         """Yield the flow templates that reject a packet with a TCP reset or an ICMP error.
@@ -244,7 +265,7 @@ class Direction:
                 DENIED: 1,
                 f.ETH_TYPE: ip,
                 f.CT_STATE: _match_flags(EST),
-                f.CT_MARK: (0, 1),
+                f.CT_MARK: _NOT_ENDED,
             }
             end = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
             yield Template(self.commit, REVOKED_WITH_REPLY, revoked, [end, *punted])
@@ -252,7 +273,7 @@ class Direction:
         yield Template(self.commit, STATELESS_REJECT, {REJECTED: 1, DENIED: 0})
         yield Template(self.commit, REFUSED_WITH_REPLY, {**match, DENIED: 1}, punted)
 
-    def around(self, mark: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
+    def shared_flows(self, flow_cookie: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
         """Yield the conntrack flows that all ports of a bridge share.
 
         A bridge without ACLs needs only two default flows.
@@ -263,51 +284,61 @@ class Direction:
         if rejecting:
             templates += self._rejecting
         for template in templates:
-            yield template(mark)
+            yield template(flow_cookie)
 
     def unicast_dhcp(self, link: LocalLink) -> Iterator[Flow]:
         """Yield the flows that exempt the unicast DHCP messages of a network."""
-        return unicast_dhcp_flows(link, self.ct, self.side.peer, self.inbound)
+        return unicast_dhcp_flows(link, self.ct, self.rule_tables.peer, self.inbound)
 
-    def states(self, mark: int) -> Iterator[Flow]:
+    def state_flows(self, flow_cookie: int) -> Iterator[Flow]:
         """Yield the ACL flows that match on the conntrack state, and the default deny flow."""
-        return (template(mark) for template in self._states)
+        return (template(flow_cookie) for template in self._acl_table_templates)
 
-    def open(self, number: int, mark: int) -> Iterator[Flow]:
+    def allow_all(self, number: int, flow_cookie: int) -> Iterator[Flow]:
         """Yield the flows that allow all inbound or all outbound packets, including invalid packets."""
         match: Match = {ACL_SET: number}
-        yield flow(self.acl, OPEN, match, goto=self.commit, cookie=mark)
+        yield flow(self.acl, OPEN, match, goto=self.commit, cookie=flow_cookie)
         untracked: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
-        yield flow(self.acl, INVALID + 1, untracked, goto=NEXT, cookie=mark)
+        yield flow(self.acl, INVALID + 1, untracked, goto=NEXT, cookie=flow_cookie)
         if self.inbound:
-            yield allow_echo_replies(number, mark)
+            yield allow_echo_replies(number, flow_cookie)
 
-    def default_deny(self, number: int, mark: int) -> Flow:
+    def default_deny(self, number: int, flow_cookie: int) -> Flow:
         """Return a copy of the default deny flow for one rule set, which gives the set its own counters."""
         match: Match = {ACL_SET: number}
-        return flow(self.acl, DEFAULT_DENY, match, [load(DENIED, 1)], goto=self.commit, cookie=mark)
+        return flow(self.acl, DEFAULT_DENY, match, [load(DENIED, 1)], goto=self.commit, cookie=flow_cookie)
 
-    def rule(self, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
+    def rule_flows(self, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
         """Return the flows of one ACL rule. `number` is the ID of the rule set that contains it."""
-        return flows_of_rule(self.side, rule, number, audited)
+        return flows_of_rule(self.rule_tables, rule, number, audited)
 
-    def drop_deferred(self, mark: int) -> Flow:
-        """Return the flow that enforces stateless rules which a port shares with a port in audit mode.
+    def drop_deferred(self, flow_cookie: int) -> Flow:
+        """Return the flow that drops a packet which a stateless rule has marked as denied.
+
+        A rule only marks the packet if a port in audit mode uses the rule too.
 
         The flow clears the bit, because the next copy of a flooded packet inherits the registers.
         """
         return flow(
-            self.commit, DEFERRED_DROP, {STATELESS_DENIED: 1}, [load(STATELESS_DENIED, 0)], cookie=mark
+            self.commit, DEFERRED_DROP, {STATELESS_DENIED: 1}, [load(STATELESS_DENIED, 0)], cookie=flow_cookie
         )
 
 
 FROM = Direction(
-    (CT_FROM, ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY),
-    f.IN_PORT,
-    {4: f.IPV4_DST, 6: f.IPV6_DST, 0: f.ETH_DST},
+    ct_table=CT_FROM,
+    set_table=ACL_SET_FROM,
+    acl_table=ACL_FROM,
+    commit_table=COMMIT_FROM,
+    next_table=GATEWAY,
+    port_field=f.IN_PORT,
+    peer={4: f.IPV4_DST, 6: f.IPV6_DST, ETHERNET: f.ETH_DST},
 )
 TO = Direction(
-    (CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO),
-    OUT_PORT,
-    {4: f.IPV4_SRC, 6: f.IPV6_SRC, 0: f.ETH_SRC},
+    ct_table=CT_TO,
+    set_table=ACL_SET_TO,
+    acl_table=ACL_TO,
+    commit_table=COMMIT_TO,
+    next_table=QOS_TO,
+    port_field=OUT_PORT,
+    peer={4: f.IPV4_SRC, 6: f.IPV6_SRC, ETHERNET: f.ETH_SRC},
 )

@@ -21,17 +21,22 @@ from vswitchctl.pipeline.tables import ACL_TO, NEXT
 UNTRACKED = (0, 0x20)
 """The ct_state value and mask for packets that have not passed conntrack (-trk in ovs-fields(7))."""
 
+# The two bits of `REMEMBERED` say whether this ping request or an earlier packet committed the connection.
 _COMMITTED_NOW = Bits(REMEMBERED.field, REMEMBERED.offset, 1, REMEMBERED.name)
 _COMMITTED_BEFORE = Bits(REMEMBERED.field, REMEMBERED.offset + 1, 1, REMEMBERED.name)
+
+# The ICMP types of an echo reply (RFC 792 and RFC 4443 section 4.2).
+_ECHO_REPLY = 0
+_ECHO_REPLY_V6 = 129
 
 ECHO_REPLIES: tuple[Match, ...] = tuple(
     {
         f.ETH_TYPE: FAMILIES[version],
         f.IP_PROTO: protocol,
-        ICMP_TYPES[protocol]: kind,
+        ICMP_TYPES[protocol]: icmp_type,
         f.CT_STATE: UNTRACKED,
     }
-    for version, protocol, kind in ((4, f.PROTO_ICMP, 0), (6, f.PROTO_ICMPV6, 129))
+    for version, protocol, icmp_type in ((4, f.PROTO_ICMP, _ECHO_REPLY), (6, f.PROTO_ICMPV6, _ECHO_REPLY_V6))
 )
 """The OpenFlow matches for a gateway's ping replies, which do not pass through conntrack."""
 
@@ -63,12 +68,12 @@ def clear_connection_state() -> list[Action]:
     return [move(COMMITTED_MARK, _COMMITTED_BEFORE), ct_clear()]
 
 
-def echo_reply_flows(mark: int) -> Iterator[Flow]:
+def echo_reply_flows(flow_cookie: int) -> Iterator[Flow]:
     """Yield the flows that allow a gateway's ping reply only if conntrack has recorded the request."""
-    return (template(mark) for template in _ECHO_REPLY_TEMPLATES)
+    return (template(flow_cookie) for template in _ECHO_REPLY_TEMPLATES)
 
 
-def allow_echo_replies(number: int, mark: int) -> Flow:
+def allow_echo_replies(set_number: int, flow_cookie: int) -> Flow:
     """Return the flow that allows a gateway's ping replies if a port has no inbound ACL rules."""
-    match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
-    return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)
+    match: Match = {ACL_SET: set_number, f.CT_STATE: UNTRACKED}
+    return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=flow_cookie)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple, cast
 
-from openflow_apps.acl.unfiltered import LINK_LOCAL
+from openflow_apps.acl.unfiltered import ETHERNET, LINK_LOCAL
 from vswitchctl.model.flow import Entry
 from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, OF_DNS_NAME, AclRule
 from vswitchctl.pipeline import fields as f
@@ -98,14 +98,13 @@ _SET = Var("set")
 _CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position in (1, 2)}
 _DENY = load(DENIED, 1)
 _REJECT = load(REJECTED, 1)
-_NAME_RULE = load(PUNT_RULE, Var("rule"))
+_LOAD_RULE_COOKIE = load(PUNT_RULE, Var("rule"))
 
 
 class RuleTables(NamedTuple):
     """The OpenFlow tables that inbound or outbound ACL rules use.
 
-    `peer` holds the packet fields for the remote address. Its keys are 4 for IPv4, 6 for IPv6 and 0 for
-    Ethernet.
+    `peer` holds the packet fields for the remote address. Its keys are 4, 6 and `ETHERNET`.
     """
 
     acl: Table
@@ -117,7 +116,8 @@ class RuleTables(NamedTuple):
 class _Terms(NamedTuple):
     """The addresses or ports of an ACL rule that have the same mask, such as all /24 prefixes.
 
-    `field` is the packet field to match, or None to match everything.
+    `field` is the packet field to match, and `match` contains its mask with a placeholder value. Each of the
+    `values` replaces the placeholder in one flow. If `field` is None, there is one flow with `match` as is.
     """
 
     match: Match
@@ -125,7 +125,7 @@ class _Terms(NamedTuple):
     values: Sequence[int] = (0,)
 
 
-def flows_of_rule(side: RuleTables, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
+def flows_of_rule(tables: RuleTables, rule: AclRule, number: int, audited: bool = False) -> Iterator[Entry]:
     """Yield the flows of an ACL rule.
 
     A rule with several addresses and several ports uses Open vSwitch's `conjunction` action. This avoids a
@@ -134,21 +134,22 @@ def flows_of_rule(side: RuleTables, rule: AclRule, number: int, audited: bool = 
     If `audited` is true, a stateless rule leaves the drop to the commit table, where audit mode can override
     the verdict for a single port.
     """
-    writer = _RuleFlowBuilder(side, rule, number, audited)
+    builder = _RuleFlowBuilder(tables, rule, number, audited)
     for family in rule.families_apart:
         base = _match_protocol(rule, family)
-        peers = _group_peers(rule, family, side.peer)
+        peers = _group_peers(rule, family, tables.peer)
         ports = _group_ports(rule)
         if _count_values(peers) > 1 and _count_values(ports) > 1:
             for position, clauses in enumerate((peers, ports), 1):
                 for terms in clauses:
-                    yield from writer.clause(base, terms, position)
+                    yield from builder.clause(base, terms, position)
             continue
+        # At most one of the two lists has several values. The other one becomes part of every match.
         pairs = product(ports, peers) if _count_values(peers) > 1 else product(peers, ports)
         for single_term, varying_terms in pairs:
-            yield from writer.verdict({**base, **_match_first_value(single_term)}, varying_terms)
-    if writer.conjunctive:
-        yield from writer.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
+            yield from builder.verdict({**base, **_match_first_value(single_term)}, varying_terms)
+    if builder.conjunctive:
+        yield from builder.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
 
 
 def service_matches(rule: AclRule, family: int) -> Iterator[Match]:
@@ -174,11 +175,11 @@ def _match_first_value(terms: _Terms) -> Match:
 class _RuleFlowBuilder:
     """Builds the OpenFlow flows of one ACL rule."""
 
-    def __init__(self, side: RuleTables, rule: AclRule, number: int, audited: bool) -> None:
+    def __init__(self, tables: RuleTables, rule: AclRule, number: int, audited: bool) -> None:
         self._audited = audited
-        self._side = side
+        self._tables = tables
         self._rule = rule
-        self._number = number
+        self._set_number = number
         self._priority = (STATEFUL if rule.stateful else STATELESS) - rule.position
         self._cookie = cookie(rule.owner, rule.place)
         self.conjunctive = False
@@ -190,45 +191,48 @@ class _RuleFlowBuilder:
         """
         match = {**base, **terms.match}
         if self._rule.logs_opening:
+            # The flag +new is added to the state that the rule already requires, if it requires one.
             value, mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
             new: Match = {**match, f.CT_STATE: (value | NEW, mask | NEW)}
-            for tracked in (0, 1):
+            for committed in (0, 1):
                 marked: Match = {
                     **new,
-                    f.CT_MARK: (tracked << COMMITTED_MARK.offset, 1 << COMMITTED_MARK.offset),
+                    f.CT_MARK: (committed << COMMITTED_MARK.offset, 1 << COMMITTED_MARK.offset),
                 }
-                yield from self._flows(marked, terms, *self._outcome(log=not tracked))
-            later: Match = {**match, f.CT_STATE: (value, mask | NEW)}
-            yield from self._flows(later, terms, *self._outcome(log=False))
+                yield from self._flows(marked, terms, *self._outcome(log=not committed))
+            not_new: Match = {**match, f.CT_STATE: (value, mask | NEW)}
+            yield from self._flows(not_new, terms, *self._outcome(log=False))
         else:
             yield from self._flows(match, terms, *self._outcome(log=self._rule.log))
 
     def _outcome(self, log: bool) -> tuple[list[Action], Table | None]:
-        side = self._side
+        """Return the actions of the rule's verdict and the next table, which is None for a drop."""
+        tables = self._tables
         rule = self._rule
         actions: list[Action] = [_DENY] if rule.stateful and not rule.allow else []
-        goto: Table | None = side.next if rule.allow else None
+        goto: Table | None = tables.next if rule.allow else None
         if rule.reject:
             actions.append(_REJECT)
         if log:
-            actions += [_NAME_RULE, *tenant_punt(Opcode.LOG, side.acl)]
+            actions += [_LOAD_RULE_COOKIE, *tenant_punt(Opcode.LOG, tables.acl)]
         if rule.stateful or rule.reject:
-            goto = side.commit
+            goto = tables.commit
         elif self._audited and not rule.allow:
             actions.append(load(STATELESS_DENIED, 1))
-            goto = side.commit
+            goto = tables.commit
         return actions, goto
 
     def clause(self, base: Match, terms: _Terms, position: int) -> Iterable[Entry]:
+        """Return the flows of the first (peers) or the second (ports) clause of the rule's conjunction."""
         self.conjunctive = True
         match = {**base, **terms.match}
-        number = self._rule.conjunction
-        return self._flows(match, terms, [_CLAUSES[position]], None, conjunction=number)
+        return self._flows(match, terms, [_CLAUSES[position]], goto=None, conjunction=self._rule.conjunction)
 
     def _flows(
         self, match: Match, terms: _Terms, actions: list[Action], goto: Table | None, **values: int
     ) -> Iterable[Entry]:
         """Return one flow for each of the given addresses or port numbers."""
+        # Addresses and ports become variables, so that flows with other values can share the template.
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, match_value in match.items():
             if (
@@ -236,10 +240,11 @@ class _RuleFlowBuilder:
                 and isinstance(match_value, tuple)
                 and isinstance(match_value[0], int)
             ):
-                shape[target] = Var(target.name), match_value[1]
-                values[target.name] = match_value[0]
-        template = _cached_template(self._side.acl, tuple(shape.items()), tuple(actions), goto)
-        values |= {"set": self._number, "priority": self._priority}
+                value, mask = match_value
+                shape[target] = Var(target.name), mask
+                values[target.name] = cast("int", value)
+        template = _cached_template(self._tables.acl, tuple(shape.items()), tuple(actions), goto)
+        values |= {"set": self._set_number, "priority": self._priority}
         if "rule" in template.vars:
             values["rule"] = self._cookie
         if terms.field is None:
@@ -260,7 +265,7 @@ def _cached_template(
 
 def _match_protocol(rule: AclRule, family: int) -> dict[Field | Bits, MatchValue]:
     match: dict[Field | Bits, MatchValue] = {}
-    if family:
+    if family != ETHERNET:
         match[f.ETH_TYPE] = FAMILIES[family]
     if rule.protocol is not None:
         match[f.IP_PROTO] = rule.protocol
@@ -275,16 +280,18 @@ def _match_icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
     if rule.protocol is None or rule.icmp_type is None:
         return {}
     if rule.of_connections:
+        # Conntrack reports the ICMP type in the field of the source port.
         return {**_match_connection(rule.protocol), f.CT_TP_SRC: rule.icmp_type}
     return {ICMP_TYPES[rule.protocol]: rule.icmp_type}
 
 
 def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
+    """Group the rule's peers by their kind of address and their mask. A rule without peers matches all."""
     if rule.peers is None:
         return [_Terms({})]
     addresses_by_mask = defaultdict[tuple[int, int], list[int]](list)
     for term in rule.peers:
-        if term.version in (0, family):
+        if term.version in (0, family):  # A term with version 0 applies to both IP versions.
             addresses_by_mask[term.family, term.mask].append(term.value)
     link_local: Match = {fields[6]: LINK_LOCAL}
     groups = []
@@ -294,7 +301,7 @@ def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_
         elif kind == OF_DNS_NAME:
             groups += [_Terms({DNS_NAME: number}) for number in values]
         elif kind == LINK_LOCAL_OF_MAC:
-            groups.append(_Terms({**link_local, fields[0]: (0, mask)}, fields[0], values))
+            groups.append(_Terms({**link_local, fields[ETHERNET]: (0, mask)}, fields[ETHERNET], values))
         else:
             groups.append(_Terms({fields[kind]: (0, mask)}, fields[kind], values))
     return groups

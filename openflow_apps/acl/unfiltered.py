@@ -30,6 +30,9 @@ THROUGH_GATEWAY = 118
 IN_SUBNET = 117
 
 
+ETHERNET = 0
+"""The address family of MAC addresses. The other families are the IP versions 4 and 6."""
+
 IGMP = 2
 """The IP protocol number of IGMP (RFC 3376 section 4)."""
 MULTICAST = (224 << 24, 240 << 24)
@@ -82,22 +85,25 @@ def unicast_dhcp_flows(
 ) -> Iterator[Flow]:
     """Yield the flows that exempt the unicast DHCP messages of one network.
 
-    `peer` has the fields of the server's IPv4, IPv6 and MAC address, under the keys 4, 6 and 0.
+    `peer` has the fields of the server's IPv4, IPv6 and MAC address, by address family.
     """
-    mark = cookie(link.owner)
+    flow_cookie = cookie(link.owner)
 
     def match(server: AddressTerm) -> Match:
         address: Match = {peer[server.family]: (server.value, server.mask)} if server.mask else {}
         return {NETWORK: link.tag, **_match_dhcp(server.family, inbound), **address}
 
     for server in link.dhcp_servers:
-        yield flow(table, DECLARED_SERVER, match(server), goto=NEXT, cookie=mark)
+        yield flow(table, DECLARED_SERVER, match(server), goto=NEXT, cookie=flow_cookie)
     for subnet in link.subnets:
-        yield flow(table, IN_SUBNET, {**match(subnet), ROUTED_DHCP: 0}, goto=NEXT, cookie=mark)
+        yield flow(table, IN_SUBNET, {**match(subnet), ROUTED_DHCP: 0}, goto=NEXT, cookie=flow_cookie)
     if link.gateway is None:
         return
     # An address of the subnet proves nothing if it is a NAT address, or if it was forged in another network.
+    # A packet to or from the gateway is therefore flagged and looked up again, so that it misses `IN_SUBNET`.
     for version in sorted({subnet.family for subnet in link.subnets}):
-        any_server = AddressTerm(version, 0, 0)
-        routed: Match = {**match(any_server), peer[0]: link.gateway, ROUTED_DHCP: 0}
-        yield flow(table, THROUGH_GATEWAY, routed, [load(ROUTED_DHCP, 1), resubmit(table)], cookie=mark)
+        any_server = AddressTerm(version, value=0, mask=0)
+        routed: Match = {**match(any_server), peer[ETHERNET]: link.gateway, ROUTED_DHCP: 0}
+        yield flow(
+            table, THROUGH_GATEWAY, routed, [load(ROUTED_DHCP, 1), resubmit(table)], cookie=flow_cookie
+        )

@@ -82,7 +82,7 @@ def _port_part(port: SwitchPort) -> Part:
 
 def _shared_flows(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
     for direction, rejecting in ((FROM, rejects_out), (TO, rejects_in)):
-        yield from direction.around(cookie(owner), tracked=tracked, rejecting=rejecting)
+        yield from direction.shared_flows(cookie(owner), tracked=tracked, rejecting=rejecting)
 
 
 @dataclass(frozen=True)
@@ -119,6 +119,7 @@ class Conntrack:
         for link in switch.local_links:
             yield Part(("local link", link.tag), (link,), _local_link_flows)
         yield Parts(with_acls, _port_part)
+        # The connections of these ports are transferred to this host in a live migration.
         for port in switch.carried:
             yield Part(("carried", port.zone), (port,), confirming)
 

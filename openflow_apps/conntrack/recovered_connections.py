@@ -12,8 +12,12 @@ has three possible results:
 - The client is silent, for example because it is paused for a live migration. The server's next segment
   triggers a new probe.
 
-Conntrack does not know the older connections of an interface that gets its first ACL either. One that the ACL
-forbids must not survive as a connection in the other direction, so the ports decide which side is the client.
+When an interface gets its first ACL, conntrack does not know its open connections either. A forbidden
+connection must not survive because its server is mistaken for the client. The TCP port numbers therefore
+decide which side is the client.
+
+The register `ASKING` marks the simulated client packet with which the daemon checks the ACLs. In ct_mark,
+`ASKED` marks a connection that awaits the reply to a probe, and `TOLD` means that the ACL action is `reject`.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from openflow_apps.acl.gateway_ping import record_commit_action
-from openflow_apps.acl.rules import ENDED as ENDED_REPLY
+from openflow_apps.acl.rules import ENDED as ENDED_PRIORITY
 from openflow_apps.acl.rules import IPS, NEW, RPL
 from openflow_apps.icmp_arp_tcp_replies import build_reverse_segment, reject
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
@@ -51,6 +55,7 @@ FORGOTTEN = 130
 
 
 # Linux chooses client ports from 32768 (ip_local_port_range), and RFC 6335 section 6 from 49152.
+# These values and masks match the ports from 32768 upwards, and the ports below 32768.
 CLIENT_PORTS = (0x8000, 0x8000)
 SERVER_PORTS = (0, 0x8000)
 
@@ -122,7 +127,7 @@ class Stage(NamedTuple):
 
     def templates(self) -> Iterator[Template]:
         """Yield the templates of the flows that recover TCP connections after conntrack has lost them."""
-        yield from self._committing()
+        yield from self._recreation_templates()
         yield Template(self.commit, DROP_SILENTLY, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
         yield Template(self.commit, RULES_CHECKED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
         clear_marks = [load(_mark_bit(ENDED), 0), load(_mark_bit(ASKED), 0)]
@@ -160,14 +165,15 @@ class Stage(NamedTuple):
                 self.next,
             )
 
-    def _committing(self) -> Iterator[Template]:
+    def _recreation_templates(self) -> Iterator[Template]:
         """Yield the flow templates that recreate a TCP connection's conntrack entry if it is missing.
 
         The new entry blocks traffic until the client confirms that the connection still exists.
         """
-        mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
-        rejected = move(REJECTED, _mark_bit(TOLD))
-        commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), rejected])
+        opener = 0 if self.inbound else FROM_PORT
+        mark = UNCONFIRMED_MARK | KNOWN | opener
+        save_reject_flag = move(REJECTED, _mark_bit(TOLD))
+        commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), save_reject_flag])
         unknown: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
         recirculate = ct(ZONE, table=self.set)
         for ip in IPS:
@@ -178,7 +184,7 @@ class Stage(NamedTuple):
     def unanswered(self) -> Iterator[Template]:
         """Yield the flow template that blocks a TCP server's packets until its client replies to a probe."""
         unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)}
-        yield Template(self.acl, ENDED_REPLY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
+        yield Template(self.acl, ENDED_PRIORITY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
 
 
 FROM = Stage(ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY, inbound=False)
@@ -191,19 +197,19 @@ def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
     `packet` is a denied packet from the server. To find out whether the ACLs allow the connection, send a
     simulated client packet through them.
     """
-    opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
-    if opening is None:
+    client_segment = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
+    if client_segment is None:
         return
     # `packet` comes from the TCP server. If `packet` is outbound, the client is the remote side.
-    from_peer = packet.table == COMMIT_FROM.id
-    port = packet.in_port if from_peer else packet.register(OUT_PORT)
+    client_is_remote = packet.table == COMMIT_FROM.id
+    port = packet.in_port if client_is_remote else packet.register(OUT_PORT)
     registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)}
     registers[ASKING] = 1
-    if from_peer:
+    if client_is_remote:
         registers[OUT_PORT] = port
     actions = [load(bits, value) for bits, value in registers.items()]
-    actions.append(ct(ZONE, table=ACL_SET_TO if from_peer else ACL_SET_FROM))
-    yield PacketOut(opening, encoded(*actions), OFPP_CONTROLLER if from_peer else port)
+    actions.append(ct(ZONE, table=ACL_SET_TO if client_is_remote else ACL_SET_FROM))
+    yield PacketOut(client_segment, encoded(*actions), OFPP_CONTROLLER if client_is_remote else port)
 
 
 def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
@@ -213,13 +219,16 @@ def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
     """
     segment = build_reverse_segment(packet.data)
     denied = packet.register(DENIED)
-    to_peer = packet.table == COMMIT_TO.id
-    port = packet.register(OUT_PORT) if to_peer else packet.in_port
+    client_is_remote = packet.table == COMMIT_TO.id
+    port = packet.register(OUT_PORT) if client_is_remote else packet.in_port
     frame = reject(segment) if denied and segment is not None else segment
     if frame is None:
         return
     network = {NETWORK: packet.register(NETWORK)}
-    if to_peer != bool(denied):
+    # A probe goes to the client, whereas a reset goes the opposite way, to the server.
+    server_is_remote = not client_is_remote
+    receiver_is_remote = server_is_remote if denied else client_is_remote
+    if receiver_is_remote:
         yield continue_in(GATEWAY, frame, network, in_port=port)
     else:
         yield continue_in(QOS_TO, frame, {**network, OUT_PORT: port})

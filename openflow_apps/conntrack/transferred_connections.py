@@ -8,6 +8,9 @@ does not know the TCP sequence numbers. The transfer therefore has three steps:
   entry. The ACL rules check this packet.
 - The daemon simulates one ACK from each side. Without traffic in both directions, the entry would expire
   after 30 s.
+
+In ct_mark, `CARRIED` marks a placeholder, `RENEWED` marks a real entry that still needs the two ACKs, and
+`FROM_PORT` marks a connection that the VM opened.
 """
 
 from __future__ import annotations
@@ -83,14 +86,19 @@ class Stage(NamedTuple):
         force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
-            opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
-            yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
+            from_client: Match = {
+                **zone,
+                f.ETH_TYPE: ip,
+                f.IP_FRAG: 0,
+                f.CT_MARK: (CARRIED | self.opener, mask),
+            }
+            yield Template(self.acl, ALLOW_TRANSFERRED, from_client, renew)
         opposite_opener = self.opener ^ FROM_PORT
-        reply: Match = {**zone, f.CT_MARK: (CARRIED | opposite_opener, mask | ENDED)}
+        from_server: Match = {**zone, f.CT_MARK: (CARRIED | opposite_opener, mask | ENDED)}
         # Just after a VM has migrated, conntrack usually marks the VM's replies as invalid.
         # Clear the conntrack state, so that later conntrack lookups do not inherit the "invalid" flag.
         clear_state = [ct_clear()] if self.next is GATEWAY else []
-        yield Template(self.acl, ALLOW_TRANSFERRED, reply, clear_state, goto=self.next)
+        yield Template(self.acl, ALLOW_TRANSFERRED, from_server, clear_state, goto=self.next)
         yield Template(self.acl, DROP_TRANSFERRED, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
@@ -100,8 +108,8 @@ class Stage(NamedTuple):
 
 
 STAGES = (
-    Stage(ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY, FROM_PORT),
-    Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, 0),
+    Stage(ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY, opener=FROM_PORT),
+    Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, opener=0),
 )
 _RENEWING = [template for stage in STAGES for template in stage.renewing()]
 _CONFIRMING = [template for stage in STAGES for template in stage.confirming()]

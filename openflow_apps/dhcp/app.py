@@ -55,6 +55,8 @@ OTHER_SOURCE = 95
 DNS_PORT = 53
 """The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
 
+_IPV4_BROADCAST = 0xFFFFFFFF
+
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _V4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
 _V6: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6}
@@ -87,9 +89,11 @@ _FROM_SERVICE_PORT = (
 )
 # Send every DHCP request to the DHCP service, whatever its destination address.
 # Broadcast DHCPv4 requests, because Linux drops unicast from 0.0.0.0 or to an old address.
-_CLIENTS = {
+_DHCP_REQUESTS = {
     4: [
-        _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
+        _to_service_template(
+            {**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, _IPV4_BROADCAST)
+        )
     ],
     6: [_to_service_template({**_V6, **_UDP, f.UDP_SRC: 546, f.UDP_DST: 547})],
 }
@@ -112,7 +116,7 @@ _DNS_TO_GATEWAY = {
     ]
     for version, ip, field in ((4, _V4, f.IPV4_DST), (6, _V6, f.IPV6_DST))
 }
-_SOLICITED = _to_service_template(
+_NEIGHBOUR_SOLICITATION = _to_service_template(
     {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ICMPV6_CODE: 0, f.ND_TARGET: Var("address")}
 )
 _TO_OWN_ADDRESS = {
@@ -120,14 +124,14 @@ _TO_OWN_ADDRESS = {
         _to_service_template({**_V4, f.IPV4_DST: Var("address")}),
         _to_service_template({**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("address")}),
     ],
-    6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
+    6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _NEIGHBOUR_SOLICITATION],
 }
 # Clients mistake the DHCP service for their router, because it sends the router advertisements.
 # If a client uses the DHCP service as its router, redirect the packets to the real gateway.
-_ROUTED = Template(
+_REDIRECT_TO_GATEWAY = Template(
     ARP_ND,
     FORWARD,
-    {**_IN_NETWORK, f.ETH_DST: Var("mac"), f.ETH_TYPE: Var("version")},
+    {**_IN_NETWORK, f.ETH_DST: Var("mac"), f.ETH_TYPE: Var("ethertype")},
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
@@ -149,46 +153,54 @@ _DROP_AT_LINK = Template(OUTPUT, NOT_FORWARDED, {MESH: SERVICE, OUT_PORT: Var("p
 
 def service_sources(service: SwitchService) -> Iterator[Flow]:
     """Yield the flows that let the DHCP and DNS service send only from its own IP addresses."""
-    mark = cookie(service.owner)
+    flow_cookie = cookie(service.owner)
     sources = {(served.version, served.address) for served in service.addresses}
     sources.add((6, service.link_local))
     for version, address in sorted(sources):
-        yield _FROM_OWN_ADDRESS[version](mark, port=service.ofport, address=address)
+        yield _FROM_OWN_ADDRESS[version](flow_cookie, port=service.ofport, address=address)
     for template in _FROM_SERVICE_PORT:
-        yield template(mark, port=service.ofport)
+        yield template(flow_cookie, port=service.ofport)
 
 
 def request_flows(service: SwitchService) -> Iterator[Flow]:
     """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service."""
-    mark = cookie(service.owner)
+    flow_cookie = cookie(service.owner)
     variables = {"network": service.tag, "mac": service.mac}
     for version in sorted({address.version for address in service.addresses}):
-        for client in _CLIENTS[version]:
-            yield client(mark, **variables)
+        for template in _DHCP_REQUESTS[version]:
+            yield template(flow_cookie, **variables)
     for address in service.addresses:
         templates = _DNS_TO_GATEWAY if address.routed else _TO_OWN_ADDRESS
         for template in templates[address.version]:
-            yield template(mark, **variables, address=address.address)
-    yield from _link_local_flows(service, mark)
-    yield _ARP_REPLY(mark, **variables)
-    yield _DROP_OTHER(mark, **variables)
+            yield template(flow_cookie, **variables, address=address.address)
+    yield from _link_local_flows(service, flow_cookie)
+    yield _ARP_REPLY(flow_cookie, **variables)
+    yield _DROP_OTHER(flow_cookie, **variables)
 
 
-def _link_local_flows(service: SwitchService, mark: int) -> Iterator[Flow]:
-    solicited = [served.address for served in service.addresses if served.routed and served.version == 6]
+def _link_local_flows(service: SwitchService, flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows for IPv6 router and neighbour discovery, and for clients that route via the service.
+
+    An address is `routed` if the service shares it with the network's gateway.
+    """
+    gateway_ipv6_addresses = [
+        served.address for served in service.addresses if served.routed and served.version == 6
+    ]
     if any(address.version == 6 for address in service.addresses):
-        solicit = _SOLICIT_SERVICE if solicited else _SOLICIT_ALL_ROUTERS
-        yield solicit(mark, network=service.tag, mac=service.mac)
+        solicit = _SOLICIT_SERVICE if gateway_ipv6_addresses else _SOLICIT_ALL_ROUTERS
+        yield solicit(flow_cookie, network=service.tag, mac=service.mac)
         for template in _TO_OWN_ADDRESS[6]:
-            yield template(mark, network=service.tag, mac=service.mac, address=service.link_local)
-    if solicited:
-        yield _ADVERTISED(mark, network=service.tag, mac=service.mac)
-    for address in solicited:
+            yield template(flow_cookie, network=service.tag, mac=service.mac, address=service.link_local)
+    if gateway_ipv6_addresses:
+        yield _ADVERTISED(flow_cookie, network=service.tag, mac=service.mac)
+    for address in gateway_ipv6_addresses:
         variables = {"network": service.tag, "mac": service.mac, "gateway": service.gateway}
-        yield _ADVERTISED_TO_GATEWAY(mark, **variables, address=address)
+        yield _ADVERTISED_TO_GATEWAY(flow_cookie, **variables, address=address)
     for version in sorted({address.version for address in service.addresses if address.routed}):
         ethertype = f.ETH_TYPE_IPV4 if version == 4 else f.ETH_TYPE_IPV6
-        yield _ROUTED(mark, network=service.tag, mac=service.mac, version=ethertype, gateway=service.gateway)
+        yield _REDIRECT_TO_GATEWAY(
+            flow_cookie, network=service.tag, mac=service.mac, ethertype=ethertype, gateway=service.gateway
+        )
 
 
 def _drop_at_link(owner: Owner, port: int) -> Iterator[Flow]:

@@ -59,6 +59,7 @@ def _arp_reply(match: Match) -> Template:
             set_field(f.ARP_OP, f.ARP_REPLY),
             move(f.ARP_SHA, f.ARP_THA),
             set_field(f.ARP_SHA, Var("mac")),
+            # Swap the sender's and the target's IP address.
             move(f.ARP_TPA, SCRATCH, f.ARP_TPA.bits),
             move(f.ARP_SPA, f.ARP_TPA),
             move(SCRATCH, f.ARP_SPA, f.ARP_SPA.bits),
@@ -81,13 +82,13 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
         for served in service.addresses
         if served.version == 4
     }
-    mark = cookie(service.owner)
-    shared = {"network": service.tag, "learned": cookie(bridge, LEARNED_RULE)}
+    flow_cookie = cookie(service.owner)
+    variables = {"network": service.tag, "learned": cookie(bridge, LEARNED_RULE)}
     if not server_macs:
         return
-    yield _RENEWAL(mark, network=service.tag)
+    yield _RENEWAL(flow_cookie, network=service.tag)
     for address, mac in server_macs.items():
-        yield _RESOLVE_SERVER(mark, **shared, mac=mac, address=address)
+        yield _RESOLVE_SERVER(flow_cookie, **variables, mac=mac, address=address)
     # A client may reach the DHCP server at the gateway's MAC address or at the server's own MAC address.
     for mac in sorted({service.mac, *server_macs.values()}):
-        yield _CONFIRM_SERVER(mark, **shared, mac=mac)
+        yield _CONFIRM_SERVER(flow_cookie, **variables, mac=mac)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
 
 from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from openflow_apps.port_security.refused_macs import record_refused_mac
@@ -145,11 +146,9 @@ _NOT_IP = Template(SOURCE_ADDRESS, DEFAULT, {}, goto=NEXT)
 
 LINK_LOCAL: Prefix = (0xFE80 << 112, 64)
 """The IPv6 link-local prefix fe80::/64 (RFC 4291 section 2.5.6)."""
-_MASK = (1 << 128) - (1 << 64)
-RESERVED_LINK_LOCAL = (
-    (LINK_LOCAL[0], _MASK | (1 << 64) - (1 << 32)),
-    (LINK_LOCAL[0] | 0xFFFE << 24, _MASK | 0xFFFF << 24),
-)
+_SHORT_ADDRESSES = (int(IPv6Address("fe80::")), int(IPv6Address("ffff:ffff:ffff:ffff:ffff:ffff::")))
+_EUI64_ADDRESSES = (int(IPv6Address("fe80::ff:fe00:0")), int(IPv6Address("ffff:ffff:ffff:ffff:0:ff:ff00:0")))
+RESERVED_LINK_LOCAL = (_SHORT_ADDRESSES, _EUI64_ADDRESSES)
 """The link-local addresses that an endpoint must not use, as (address, mask) pairs.
 
 Short addresses such as fe80::1 are reserved for routers. An EUI-64 address is reserved for the owner of its
@@ -163,18 +162,20 @@ _SHARED_ADDRESSES = (
     *_SPOOFED,
     *_NO_ADDRESS,
     _NOT_IP,
-    *(Template(PORT_SECURITY, RESERVED, {**_NA, ND_TARGET: taken}) for taken in RESERVED_LINK_LOCAL),
+    *(Template(PORT_SECURITY, RESERVED, {**_NA, ND_TARGET: reserved}) for reserved in RESERVED_LINK_LOCAL),
     *(
-        Template(SOURCE_ADDRESS, FROM_RESERVED, {ETH_TYPE: ETH_TYPE_IPV6, IPV6_SRC: taken})
-        for taken in RESERVED_LINK_LOCAL
+        Template(SOURCE_ADDRESS, FROM_RESERVED, {ETH_TYPE: ETH_TYPE_IPV6, IPV6_SRC: reserved})
+        for reserved in RESERVED_LINK_LOCAL
     ),
 )
+
+_ANY_IPV4: Prefix = (0, 0)
 
 PROBE: Prefix = (0, 32)
 """The sender address of an ARP probe, which is 0.0.0.0 (RFC 5227 section 1.1)."""
 
 
-_OPTION = (Var("mac"), 0)
+_ALLOWED_OPTION_VALUES = (Var("mac"), 0)
 """The allowed values of the link-layer address option in neighbour discovery.
 
 The option must contain the endpoint's MAC address or be absent. A reply to a unicast solicitation may omit
@@ -198,14 +199,14 @@ def _allow_arp(address: Address, length: int) -> Template:
     return Template(PORT_SECURITY, CHECKED, match, goto=NEXT)
 
 
-def _allow_nd(message: Match, option: Field, after: Table, priority: int = CHECKED) -> list[Template]:
+def _allow_nd(message: Match, option: Field, next_table: Table, priority: int = CHECKED) -> list[Template]:
     """Return the templates that allow a neighbour discovery message with a valid link-layer address.
 
     `option` is the field that contains the link-layer address.
     """
     return [
-        Template(PORT_SECURITY, priority, {**_SENDER, **message, option: value}, goto=after)
-        for value in _OPTION
+        Template(PORT_SECURITY, priority, {**_SENDER, **message, option: value}, goto=next_table)
+        for value in _ALLOWED_OPTION_VALUES
     ]
 
 
@@ -222,7 +223,7 @@ def _allow_ipv4(address: Address, length: int) -> list[Template]:
 
 
 def _allow_ipv6(
-    address: Address, length: int, priority: int = CHECKED, source: int = KNOWN
+    address: Address, length: int, nd_priority: int = CHECKED, ip_priority: int = KNOWN
 ) -> list[Template]:
     """Return the flow templates that let an endpoint use the addresses of an IPv6 prefix.
 
@@ -230,8 +231,8 @@ def _allow_ipv6(
     """
     advertised: Match = {**_NA, **_match_prefix(ND_TARGET, address, length)}
     return [
-        *_allow_nd(advertised, ND_TLL, SOURCE_ADDRESS, priority),
-        _allow_source(IPV6_SRC, address, length, source),
+        *_allow_nd(advertised, ND_TLL, SOURCE_ADDRESS, nd_priority),
+        _allow_source(IPV6_SRC, address, length, ip_priority),
     ]
 
 
@@ -244,24 +245,24 @@ Most endpoints have one IPv4 and one IPv6 address, and therefore share one cache
 
 @function_cache(maxsize=MAX_CACHED_TEMPLATES)
 def _source_templates(
-    by_address: bool,
+    checks_ip: bool,
     dhcp_server: bool,
     router: bool,
-    probes: bool,
-    chooses: bool,
+    allow_probes: bool,
+    chooses_link_local: bool,
     ipv4: tuple[int, ...],
     ipv6: tuple[int, ...],
 ) -> TemplateSet:
     """Return the flow templates that let an endpoint send from its own MAC and IP addresses.
 
-    - If `by_address` is false, any source IP address is allowed.
-    - If `probes` is true, ARP probes are allowed.
-    - If `chooses` is true, the endpoint may choose its own link-local address.
+    - If `checks_ip` is false, any source IP address is allowed.
+    - If `allow_probes` is true, ARP probes are allowed.
+    - If `chooses_link_local` is true, the endpoint may choose its own link-local address.
     - `ipv4` and `ipv6` contain the length of each allowed prefix.
 
     The templates expect the switch port, the MAC address and then the IP addresses.
     """
-    next_table = SOURCE_ADDRESS if by_address else ARP_ND
+    next_table = SOURCE_ADDRESS if checks_ip else ARP_ND
     exempt: list[tuple[Match, int]] = []
     if dhcp_server:
         exempt += _DHCP
@@ -270,15 +271,15 @@ def _source_templates(
 
     templates = [Template(PORT_SECURITY, KNOWN, _SENDER, goto=next_table)]
     templates += _allow_nd(_NS, ND_SLL, next_table)
-    if not by_address:
-        templates.append(_allow_arp(0, 0))
+    if not checks_ip:
+        templates.append(_allow_arp(*_ANY_IPV4))
         templates += _allow_nd(_NA, ND_TLL, next_table)
     for match, offset in exempt:
         templates.append(Template(PORT_SECURITY, EXEMPT + offset, {**_SENDER, **match}, goto=next_table))
-    if probes:
+    if allow_probes:
         templates.append(_allow_arp(*PROBE))
-    if chooses:
-        templates += _allow_ipv6(*LINK_LOCAL, SELF_ASSIGNED, FROM_SELF_ASSIGNED)
+    if chooses_link_local:
+        templates += _allow_ipv6(*LINK_LOCAL, nd_priority=SELF_ASSIGNED, ip_priority=FROM_SELF_ASSIGNED)
     for index, length in enumerate(ipv4):
         templates += _allow_ipv4(Var(f"ipv4 {index}"), length)
     for index, length in enumerate(ipv6):
@@ -297,8 +298,8 @@ _VRRP = {
         goto=NEXT,
     )
     for version, ethertype, source, destination, group in (
-        (4, ETH_TYPE_IPV4, IPV4_SRC, IPV4_DST, 224 << 24 | 18),
-        (6, ETH_TYPE_IPV6, IPV6_SRC, IPV6_DST, 0xFF02 << 112 | 18),
+        (4, ETH_TYPE_IPV4, IPV4_SRC, IPV4_DST, int(IPv4Address("224.0.0.18"))),
+        (6, ETH_TYPE_IPV6, IPV6_SRC, IPV6_DST, int(IPv6Address("ff02::12"))),
     )
 }
 """The templates that allow VRRP advertisements, by IP version.
@@ -310,32 +311,40 @@ An advertisement comes from the virtual MAC address and the router's own IP addr
 _SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [record_bpdu()])
 
 
-def _shared_flows(owner: Owner, by_address: bool) -> Iterator[Flow]:
-    mark = cookie(owner)
+def _shared_flows(owner: Owner, checks_ip: bool) -> Iterator[Flow]:
+    flow_cookie = cookie(owner)
     for template in _SHARED:
-        yield template(mark)
+        yield template(flow_cookie)
     for template in (_SPANNING_TREE, *_DROP_AND_RECORD):
-        yield template(mark, learned=cookie(owner, LEARNED_RULE))
-    if by_address:
+        yield template(flow_cookie, learned=cookie(owner, LEARNED_RULE))
+    if checks_ip:
         for template in _SHARED_ADDRESSES:
-            yield template(mark)
+            yield template(flow_cookie)
 
 
 def _port_flows(port: int, security: PortSecurity) -> Iterator[Entry]:
-    mark = cookie(security.owner)
+    flow_cookie = cookie(security.owner)
     for source in security.sources:
-        probes = (0, 0) not in source.ipv4 and PROBE not in source.ipv4
-        by_address = not source.any_address
-        chooses = by_address and LINK_LOCAL not in source.ipv6
+        # ARP probes and link-local addresses need extra flows only if no allowed prefix covers them.
+        allow_probes = _ANY_IPV4 not in source.ipv4 and PROBE not in source.ipv4
+        checks_ip = not source.any_address
+        chooses_link_local = checks_ip and LINK_LOCAL not in source.ipv6
         ipv4_lengths = tuple([length for _, length in source.ipv4])
         ipv6_lengths = tuple([length for _, length in source.ipv6])
         templates = _source_templates(
-            by_address, security.dhcp_server, security.router, probes, chooses, ipv4_lengths, ipv6_lengths
+            checks_ip,
+            security.dhcp_server,
+            security.router,
+            allow_probes,
+            chooses_link_local,
+            ipv4_lengths,
+            ipv6_lengths,
         )
+        # A prefix of length 0 matches every address, so its templates have no variable for one.
         addresses = [address for address, length in (*source.ipv4, *source.ipv6) if length]
-        yield from templates.of(mark, port, source.mac, *addresses)
+        yield from templates.of(flow_cookie, port, source.mac, *addresses)
         for version, address in source.routers:
-            yield _VRRP[version](mark, port=port, mac=source.mac, address=address)
+            yield _VRRP[version](flow_cookie, port=port, mac=source.mac, address=address)
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -359,8 +368,8 @@ class PortSecurityApp:
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)
-            by_address = any(not source.any_address for security in securities for source in security.sources)
-            yield Part("shared", (switch.owner, by_address), _shared_flows)
+            checks_ip = any(not source.any_address for security in securities for source in security.sources)
+            yield Part("shared", (switch.owner, checks_ip), _shared_flows)
         yield Parts(checked, _port_part)
 
 

@@ -51,7 +51,7 @@ LIMITED = 100
 DEFAULT = 0
 
 
-# The indexes of a port's meters for outbound bits, outbound packets, inbound bits and inbound packets.
+# The indexes (slots) of a port's meters for outbound bits and packets, and for inbound bits and packets.
 # Do not change the indexes, because they are part of the OpenFlow meter IDs. Storm control uses 4 and above.
 RATE_FROM = 0
 PACKETS_FROM = 1
@@ -77,8 +77,8 @@ def _limit_template(table: Table, goto: Table, metered: bool, queued: bool = Fal
 @cache
 def _dscp_template(ethertype: int, goto: Table, metered: bool, queued: bool) -> Template:
     match: Match = {IN_PORT: Var("port"), ETH_TYPE: ethertype}
-    mark = [set_field(IP_DSCP, Var("dscp")), *_queue_actions(queued)]
-    return Template(QOS_FROM, MARKED, match, mark, goto, meter=Var("meter") if metered else None)
+    actions = [set_field(IP_DSCP, Var("dscp")), *_queue_actions(queued)]
+    return Template(QOS_FROM, MARKED, match, actions, goto, meter=Var("meter") if metered else None)
 
 
 def _queue_actions(queued: bool) -> list[Action]:
@@ -107,14 +107,15 @@ class _PortFlowBuilder:
         self._limits = limits
         self._cookie = cookie(limits.owner)
 
-    def _metered(self, template: Template, slot: int | None, **values: int) -> Flow:
+    def _build_flow(self, template: Template, slot: int | None, **values: int) -> Flow:
         if slot is not None:
             values["meter"] = meter_id(self._limits.number, slot)
         return template(self._cookie, port=self._port, **values)
 
-    def sending(self) -> Iterator[Flow]:
+    def outbound_flows(self) -> Iterator[Flow]:
         """Yield the flows that limit the port's outbound traffic and pass it to storm control."""
         limits = self._limits
+        # `limits_groups` is true if the port has a limit for broadcast or multicast.
         after_limits = STORM if limits.limits_groups else NEXT
         first_slot, second_slot = _used_slots(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
         next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
@@ -122,24 +123,26 @@ class _PortFlowBuilder:
         queued = limits.queue > 0
         queue = {"queue": limits.queue} if queued else {}
         if metered or queued or limits.limits_groups:
-            yield self._metered(_limit_template(QOS_FROM, next_table, metered, queued), first_slot, **queue)
+            yield self._build_flow(
+                _limit_template(QOS_FROM, next_table, metered, queued), first_slot, **queue
+            )
         if limits.dscp is not None:
             for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6):
                 template = _dscp_template(ethertype, next_table, metered, queued)
-                yield self._metered(template, first_slot, dscp=limits.dscp, **queue)
+                yield self._build_flow(template, first_slot, dscp=limits.dscp, **queue)
         if second_slot is not None:
-            yield self._metered(_limit_template(QOS_FROM_PACKETS, after_limits, True), second_slot)
+            yield self._build_flow(_limit_template(QOS_FROM_PACKETS, after_limits, metered=True), second_slot)
 
-    def receiving(self) -> Iterator[Flow]:
+    def inbound_flows(self) -> Iterator[Flow]:
         """Yield the flows that limit the port's inbound traffic."""
         limits = self._limits
         first_slot, second_slot = _used_slots(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
         if first_slot is not None:
             yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
             next_table = NEXT if second_slot is None else QOS_TO_PACKETS
-            yield self._metered(_limit_template(QOS_TO, next_table, True), first_slot)
+            yield self._build_flow(_limit_template(QOS_TO, next_table, metered=True), first_slot)
         if second_slot is not None:
-            yield self._metered(_limit_template(QOS_TO_PACKETS, NEXT, True), second_slot)
+            yield self._build_flow(_limit_template(QOS_TO_PACKETS, NEXT, metered=True), second_slot)
 
 
 def _used_slots(
@@ -191,11 +194,11 @@ class Qos:
         yield from packet_in_shares.share_meters(switch)
 
 
-def _default_flows(mark: int, has_networks: bool, limits: list[PortLimits]) -> Iterator[Flow]:
+def _default_flows(flow_cookie: int, has_networks: bool, limits: list[PortLimits]) -> Iterator[Flow]:
     if has_networks:
-        yield _FROM_DEFAULT(mark)
-        yield _TO_DEFAULT(mark)
-    yield from storm_control.default_flows(mark, limits)
+        yield _FROM_DEFAULT(flow_cookie)
+        yield _TO_DEFAULT(flow_cookie)
+    yield from storm_control.default_flows(flow_cookie, limits)
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -204,9 +207,9 @@ def _port_part(port: SwitchPort) -> Part:
 
 def _port_flows(port: SwitchPort, limits: PortLimits) -> Iterator[Flow]:
     builder = _PortFlowBuilder(port, limits)
-    yield from builder.sending()
+    yield from builder.outbound_flows()
     yield from storm_control.port_flows(port.ofport, limits)
-    yield from builder.receiving()
+    yield from builder.inbound_flows()
 
 
 APP = Qos()

@@ -45,29 +45,30 @@ def share_parts(switch: Switch) -> Iterator[Part]:
     if not _sends_packet_ins(switch):
         return
     # Packet-ins for inbound NAT traffic count against the rate limit of the receiving tenant.
-    routed = {network.tag for router in switch.routers for network in router.networks}
-    routed -= {nat.tag for nat in switch.nats}
+    routed_tags = {network.tag for router in switch.routers for network in router.networks}
+    routed_tags -= {nat.tag for nat in switch.nats}
     tenants = {network.tag: network.tenant for network in switch.networks}
-    yield Part("shares", (switch.owner, tenants, routed, _meter_ids(switch.networks)), _share_flows)
+    yield Part("shares", (switch.owner, tenants, routed_tags, _meter_ids(switch.networks)), _share_flows)
 
 
 def _share_flows(
-    owner: Owner, tenants: Mapping[int, str], routed: Set[int], meter_ids: Mapping[str, int]
+    owner: Owner, tenants: Mapping[int, str], routed_tags: Set[int], meter_ids: Mapping[str, int]
 ) -> Iterator[Flow]:
-    mark = cookie(owner)
-    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
+    flow_cookie = cookie(owner)
+    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=flow_cookie)
     for tag, tenant in tenants.items():
         actions = [send_in_share(tenant, meter_ids[tenant])]
-        yield flow(PUNT, BY_NETWORK, {NETWORK: tag}, actions, cookie=mark)
-        if tag in routed:
-            yield flow(PUNT, BY_SENDER, {ROUTED_FROM: tag}, actions, cookie=mark)
+        yield flow(PUNT, BY_NETWORK, {NETWORK: tag}, actions, cookie=flow_cookie)
+        if tag in routed_tags:
+            yield flow(PUNT, BY_SENDER, {ROUTED_FROM: tag}, actions, cookie=flow_cookie)
 
 
 def share_meters(switch: Switch) -> Iterator[Meter]:
     """Return one meter for each tenant that has a network on the bridge."""
     meter_ids = _meter_ids(switch.networks) if _sends_packet_ins(switch) else {}
     for tenant, identifier in meter_ids.items():
-        rate = max(MIN_TENANT_RATE, min(MAX_TENANT_RATE, BRIDGE_RATE // len(meter_ids)))
+        equal_share = BRIDGE_RATE // len(meter_ids)
+        rate = max(MIN_TENANT_RATE, min(MAX_TENANT_RATE, equal_share))
         owner = Owner(switch.owner.topology, Section.TENANTS.id(tenant))
         yield Meter(identifier, meters.packets(rate, BURST), owner)
 
@@ -77,7 +78,10 @@ def _sends_packet_ins(switch: Switch) -> bool:
 
 
 def _meter_ids(networks: tuple[SwitchNetwork, ...]) -> dict[str, int]:
-    """Return the ID of each tenant's packet-in meter, by tenant name."""
+    """Return the ID of each tenant's packet-in meter, by tenant name.
+
+    The ID is derived from the lowest tag among the tenant's networks.
+    """
     meter_ids: dict[str, int] = {}
     for network in sorted(networks, key=lambda network: network.tag):
         meter_ids.setdefault(network.tenant, meter_id(network.tag, PACKET_IN_SLOT))

@@ -45,29 +45,33 @@ def _storm_template(broadcast: bool, metered: bool) -> Template:
     address = BROADCAST if broadcast else (GROUP_BIT, GROUP_BIT)
     match: Match = {IN_PORT: Var("port"), ETH_DST: address}
     meter = Var("meter") if metered else None
-    return Template(STORM, LIMITED + broadcast, match, goto=NEXT, meter=meter)
+    priority = LIMITED + 1 if broadcast else LIMITED
+    return Template(STORM, priority, match, goto=NEXT, meter=meter)
 
 
-def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
+def default_flows(flow_cookie: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
     """Yield the default flows of the storm control tables, which forward packets without a rate limit."""
     limited = list(ports)
     if any(limits.limits_groups for limits in limited):
-        yield _STORM_DEFAULT(mark)
+        yield _STORM_DEFAULT(flow_cookie)
     if any(limits.unknown_unicast is not None for limits in limited):
-        yield _UNKNOWN_STORM_DEFAULT(mark)
+        yield _UNKNOWN_STORM_DEFAULT(flow_cookie)
 
 
 def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
     """Yield the storm control flows of one port."""
-    mark = cookie(limits.owner)
+    flow_cookie = cookie(limits.owner)
     if limits.limits_groups:
+        # Broadcasts need their own flow even without a limit, or they would count as multicast.
         metered = limits.broadcast is not None
         meter = {"meter": meter_id(limits.number, BROADCAST_SLOT)} if metered else {}
-        yield _storm_template(True, metered)(mark, port=port, **meter)
+        yield _storm_template(broadcast=True, metered=metered)(flow_cookie, port=port, **meter)
     if limits.multicast is not None:
-        yield _storm_template(False, True)(mark, port=port, meter=meter_id(limits.number, MULTICAST_SLOT))
+        yield _storm_template(broadcast=False, metered=True)(
+            flow_cookie, port=port, meter=meter_id(limits.number, MULTICAST_SLOT)
+        )
     if limits.unknown_unicast is not None:
-        yield _UNKNOWN(mark, port=port, meter=meter_id(limits.number, UNKNOWN_UNICAST_SLOT))
+        yield _UNKNOWN(flow_cookie, port=port, meter=meter_id(limits.number, UNKNOWN_UNICAST_SLOT))
 
 
 def port_meters(limits: PortLimits) -> Iterator[Meter]:

@@ -91,7 +91,7 @@ _SOLICITATION: Match = {**_ND, ICMPV6_TYPE: ICMPV6_NS}
 _GRATUITOUS_ARP = Template(
     ARP_ND, MUST_FLOOD, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT
 )
-_ARP = Template(
+_REPLY_TO_ARP = Template(
     ARP_ND,
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: BROADCAST, **_REQUEST, ARP_TPA: Var("address")},
@@ -126,8 +126,8 @@ _UNICAST_ND = Template(
 )
 # Flood solicitations that lack a MAC address option, such as DAD probes (RFC 4862, 5.4.2).
 # An ND reply needs a MAC address option, and the switch cannot add options to a packet.
-_NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
-_SOLICITED = Template(
+_NO_SOURCE_OPTION = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
+_REPLY_TO_SOLICITATION = Template(
     ARP_ND,
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: (GROUP_BIT, GROUP_BIT), **_SOLICITATION, ND_TARGET: Var("address")},
@@ -147,13 +147,14 @@ _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(E
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
 
-_REPLY_TEMPLATES = {4: TemplateSet(_ARP, _GRATUITOUS_ARP), 6: TemplateSet(_SOLICITED)}
+_REPLY_TEMPLATES = {4: TemplateSet(_REPLY_TO_ARP, _GRATUITOUS_ARP), 6: TemplateSet(_REPLY_TO_SOLICITATION)}
 _UNICAST_TEMPLATES = {4: TemplateSet(_UNICAST_ARP), 6: TemplateSet(_UNICAST_ND)}
 
 
 def _address_flows(address: KnownAddress) -> Iterator[Entry]:
     tag, version, ip, mac, ofport, owner = address
-    if ofport is None:
+    # `of` takes the values in the order in which the templates first use their variables.
+    if ofport is None:  # The endpoint is on another bridge.
         return _UNICAST_TEMPLATES[version].of(cookie(owner), tag, ip, mac)
     if version == 4:
         return _REPLY_TEMPLATES[version].of(cookie(owner), tag, ip, mac, ofport)
@@ -165,14 +166,14 @@ def _address_part(address: KnownAddress) -> Part:
 
 
 def _shared_flows(owner: Owner, has_endpoints: bool, versions: frozenset[int]) -> Iterator[Flow]:
-    mark = cookie(owner)
+    flow_cookie = cookie(owner)
     if has_endpoints:
-        yield _PASS(mark)
+        yield _PASS(flow_cookie)
     if 4 in versions:
-        yield _PROBE(mark)
+        yield _PROBE(flow_cookie)
     if 6 in versions:
-        yield _NO_SOURCE(mark)
-        yield _ADVERTISE(mark)
+        yield _NO_SOURCE_OPTION(flow_cookie)
+        yield _ADVERTISE(flow_cookie)
 
 
 @dataclass(frozen=True)
@@ -190,7 +191,7 @@ class ArpNd:
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the ARP and ND flows in groups, so that only changed addresses are compiled again."""
         has_endpoints = any(port.endpoint for port in switch.ports)
-        # Collect the IP versions of all addresses. `itemgetter` is faster than attribute access.
+        # Collect the IP versions of all addresses. `itemgetter(1)` reads `version` faster than its name does.
         versions = frozenset(map(itemgetter(1), switch.addresses))
         yield Part("shared", (switch.owner, has_endpoints, versions), _shared_flows)
         yield Parts(switch.addresses, _address_part)

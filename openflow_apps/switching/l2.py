@@ -39,7 +39,7 @@ from vswitchctl.pipeline.fields import (
 from vswitchctl.pipeline.layout import Layout
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.pipeline.registers import FLOOD_PART, MESH, NETWORK, NO_FLOOD, OUT_PORT, Bits
-from vswitchctl.pipeline.registers import FLOODED as COPIED
+from vswitchctl.pipeline.registers import FLOODED as FLOODED_BIT
 from vswitchctl.pipeline.tables import (
     BOND,
     CLASSIFY,
@@ -142,27 +142,27 @@ def _next_hop_flows(hop: NextHop) -> Iterator[Flow]:
 
 
 def _shared_flows(owner: Owner) -> Iterator[Flow]:
-    mark = cookie(owner)
-    yield _LOOKUP_GROUP(mark)
-    yield _SKIP_FLOOD(mark)
+    flow_cookie = cookie(owner)
+    yield _LOOKUP_GROUP(flow_cookie)
+    yield _SKIP_FLOOD(flow_cookie)
 
 
 @dataclass(frozen=True, slots=True)
 class _FloodPorts:
     """The ACL and rate limit settings of the switch ports that receive flooded frames.
 
-    - `ways` maps each port to the OpenFlow table that handles its frames next.
+    - `next_tables` maps each port to the OpenFlow table that handles its frames next.
     - `limited` contains the ports with inbound rate limits.
     - `rejecting` contains the ports with inbound ACL reject rules.
     """
 
-    ways: Mapping[int, Table]
+    next_tables: Mapping[int, Table]
     limited: frozenset[int]
     rejecting: frozenset[int]
 
-    def of(self, ports: Collection[int]) -> _FloodPorts:
+    def restricted_to(self, ports: Collection[int]) -> _FloodPorts:
         """Return the flood settings of the given ports only."""
-        next_tables = {port: self.ways[port] for port in ports if port in self.ways}
+        next_tables = {port: self.next_tables[port] for port in ports if port in self.next_tables}
         return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
 
@@ -182,70 +182,75 @@ def _table_after_flood(port: SwitchPort) -> Table:
 
 
 @function_cache(maxsize=MAX_CACHED_FLOOD_ACTIONS)
-def _flood_action(port: int, by: Table, limited: bool) -> Action:
+def _flood_action(port: int, next_table: Table, limited: bool) -> Action:
     """Return the action that sends a copy of a flooded frame to one port.
 
     `limited` must be true if a rate limit applies to the copy.
     """
     if limited:
-        return apart(load(OUT_PORT, port), resubmit(by))
-    layout, sets = _copy_layout(by)
-    return Action("copy", (layout.one((port,)),), sets, by)
+        return apart(load(OUT_PORT, port), resubmit(next_table))
+    layout, sets = _copy_layout(next_table)
+    return Action("copy", (layout.one((port,)),), sets, next_table)
 
 
 @cache
-def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
+def _copy_layout(next_table: Table) -> tuple[Layout, frozenset[str]]:
     """Return a template for the actions that send a flooded frame to one port.
 
     Also return the names of the fields that the actions modify.
     """
     load_port = load(OUT_PORT, Var("port"))
-    return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
+    return Layout((*load_port.parts, *resubmit(next_table).parts), ("port",)), load_port.sets
 
 
-def _network_flows(network: SwitchNetwork, copies: _FloodPorts) -> Iterator[Flow]:
+def _network_flows(network: SwitchNetwork, flood_ports: _FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
-    yield from _flood_flows(network, network.flood, copies, 0)
+    yield from _flood_flows(network, network.flood, flood_ports, mesh=0)
+    # Frames from a tunnel mesh are flooded to a shorter list of ports.
     for mesh, ports in network.split:
-        yield from _flood_flows(network, ports, copies, mesh)
+        yield from _flood_flows(network, ports, flood_ports, mesh)
 
 
 def _flood_flows(
-    network: SwitchNetwork, to: tuple[int, ...], copies: _FloodPorts, mesh: int
+    network: SwitchNetwork, receivers: tuple[int, ...], flood_ports: _FloodPorts, mesh: int
 ) -> Iterator[Flow]:
-    """Yield the flows that flood a network's frames to the ports in `to`.
+    """Yield the flows that flood a network's frames to the ports in `receivers`.
 
-    If `mesh` is not 0, match only frames from the tunnel mesh with that ID. To avoid duplicates, `to` must
-    then exclude the tunnels of that mesh (split horizon).
+    If `mesh` is not 0, match only frames from the tunnel mesh with that ID. To avoid duplicates, `receivers`
+    must then exclude the tunnels of that mesh (split horizon).
     """
     # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
-    end = max(len(to), 1) if mesh else len(to)
+    end = max(len(receivers), 1) if mesh else len(receivers)
     starts = range(0, end, MAX_PORTS_PER_FLOW)
     for part, start in enumerate(starts):
-        ports = to[start : start + MAX_PORTS_PER_FLOW]
-        actions = [load(COPIED, 1)] if not copies.rejecting.isdisjoint(ports) else []
+        ports = receivers[start : start + MAX_PORTS_PER_FLOW]
+        # Mark the frame as flooded, so that a reject rule drops it without a reply.
+        any_port_rejects = not flood_ports.rejecting.isdisjoint(ports)
+        actions = [load(FLOODED_BIT, 1)] if any_port_rejects else []
         for port in ports:
-            limited = port in copies.limited or port in network.apart
-            actions.append(_flood_action(port, copies.ways.get(port, OUTPUT), limited))
+            limited = port in flood_ports.limited or port in network.apart
+            actions.append(_flood_action(port, flood_ports.next_tables.get(port, OUTPUT), limited))
         if part < len(starts) - 1:
+            # Continue with the flow for the next part of the ports.
             actions += [load(OUT_PORT, 0), load(FLOOD_PART, part + 1), resubmit(FLOOD)]
         match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
         if mesh:
             match[MESH] = mesh
         if part:
             match[FLOOD_PART] = part
-        priority = FLOODED + bool(part) + 2 * bool(mesh)
+        # The more specific flow wins: a later part overrides the first, and a mesh overrides both.
+        priority = FLOODED + (1 if part else 0) + (2 if mesh else 0)
         yield flow(FLOOD, priority, match, actions, cookie=cookie(network.owner))
 
 
 def send_to_ports(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOut]:
     """Send a frame to only the given ports of a network, with the VLAN tag that each port needs."""
     for start in range(0, len(ports), MAX_PORTS_PER_FLOW):
-        copies = [
+        actions = [
             _flood_action(port, OUTPUT, limited=False) for port in ports[start : start + MAX_PORTS_PER_FLOW]
         ]
-        yield PacketOut(frame, encoded(load(NETWORK, tag), *copies))
+        yield PacketOut(frame, encoded(load(NETWORK, tag), *actions))
 
 
 @dataclass(frozen=True)
@@ -286,9 +291,11 @@ class L2:
             if port.limits is not None:
                 limited_tags = _limited_network_tags(port, learning)
                 yield Part(("port", port.ofport), (port, limited_tags), _compile_port)
-        copies = _collect_flood_ports(switch.ports)
+        flood_ports = _collect_flood_ports(switch.ports)
         for network in switch.networks:
-            yield Part(("network", network.tag), (network, copies.of(network.flood)), _network_flows)
+            yield Part(
+                ("network", network.tag), (network, flood_ports.restricted_to(network.flood)), _network_flows
+            )
         yield from _lookup_parts(switch)
 
 

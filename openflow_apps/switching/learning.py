@@ -72,9 +72,9 @@ _DUPLICATE_SOURCE = Template(
 _NOTHING_TO_LEARN = Template(L2_LEARNING, DEFAULT, {}, goto=NEXT)
 
 
-def learned_cookie(port: SwitchPort, part: Membership) -> int:
+def learned_cookie(port: SwitchPort, membership: Membership) -> int:
     """Return the cookie of the flows that the switch learns on one port in one network."""
-    return cookie(port.owner.part(part.tag), LEARNED_RULE)
+    return cookie(port.owner.part(membership.tag), LEARNED_RULE)
 
 
 def rarp_announcement(mac: int) -> bytes:
@@ -113,11 +113,13 @@ class Learning:
         if switch.networks:
             yield Part("shared", (switch.owner,), _shared_flows)
         ageing = {network.tag: network.ageing for network in switch.networks}
-        ports = {port.ofport: port for port in switch.ports for member in port.memberships if member.learn}
-        for ofport, port in ports.items():
+        learning_ports = {
+            port.ofport: port for port in switch.ports for member in port.memberships if member.learn
+        }
+        for ofport, port in learning_ports.items():
             yield Part(ofport, (port, ageing), _port_flows)
-        learning = {network.tag for network in switch.networks if network.learns}
-        if not learning:
+        learning_tags = {network.tag for network in switch.networks if network.learns}
+        if not learning_tags:
             return
         for network in switch.networks:
             # Never learn the gateway's MAC address, because the gateway exists on every bridge.
@@ -125,24 +127,24 @@ class Learning:
                 yield Part(
                     ("gateway", network.tag), (network.owner, network.tag, network.gateway), _known_flows
                 )
-        attached = _endpoints_without_learning(switch)
-        macs = [entry for entry in switch.macs if entry.tag in learning]
+        fixed_endpoints = _endpoints_without_learning(switch)
+        macs = [entry for entry in switch.macs if entry.tag in learning_tags]
         yield Parts(macs, _known_part)
         for entry in macs:
-            if (entry.ofport, entry.tag) in attached:
+            if (entry.ofport, entry.tag) in fixed_endpoints:
                 yield Part(("duplicate", entry.tag, entry.mac), (entry, ageing[entry.tag]), _duplicate_flows)
 
 
 def _endpoints_without_learning(switch: Switch) -> set[tuple[int, int]]:
     """Return the port number and the network of each endpoint whose port learns no MAC addresses."""
-    attached = set()
+    fixed_endpoints = set()
     for port in switch.ports:
         if not port.endpoint:
             continue
         for membership in port.memberships:
             if not membership.learn:
-                attached.add((port.ofport, membership.tag))
-    return attached
+                fixed_endpoints.add((port.ofport, membership.tag))
+    return fixed_endpoints
 
 
 def _shared_flows(owner: Owner) -> Iterator[Flow]:
@@ -172,6 +174,7 @@ def _known_flows(owner: Owner, tag: int, mac: int) -> Iterator[Flow]:
 
 
 def _duplicate_flows(entry: KnownMac, ageing: int) -> Iterator[Flow]:
+    """Yield the flow that records on which other port an endpoint's MAC address appears."""
     yield _DUPLICATE_SOURCE(
         cookie(entry.owner),
         network=entry.tag,

@@ -84,12 +84,12 @@ _CLASSIFY_TUNNEL = {
 }
 
 _CLASSIFY_TAGGED = Template(
-    CLASSIFY, KNOWN, {IN_PORT: Var("device"), VLAN_VID: Var("vid")}, [pop_vlan(), output(Var("far"))]
+    CLASSIFY, KNOWN, {IN_PORT: Var("device"), VLAN_VID: Var("vid")}, [pop_vlan(), output(Var("patch_port"))]
 )
 _CLASSIFY_RETURNED = Template(
     CLASSIFY,
     KNOWN,
-    {IN_PORT: Var("far"), VLAN_VID: 0},
+    {IN_PORT: Var("patch_port"), VLAN_VID: 0},
     [push_vlan(), set_vlan(Var("vid")), output(Var("device"))],
 )
 # Drop frames with two VLAN tags, to prevent VLAN hopping attacks.
@@ -100,14 +100,14 @@ _TAGGED_TWICE = [
 
 _BPDU: dict[Field | Bits, MatchValue] = {IN_PORT: Var("port"), VLAN_VID: 0, ETH_DST: BRIDGE_GROUP}
 _CLASSIFY_BPDU = {
-    (learn, after): Template(
+    (learn, next_table): Template(
         CLASSIFY,
         SPECIAL_FRAME,
         _BPDU,
         [record_bpdu(), load(NETWORK, Var("network")), *([load(LEARN, 1)] if learn else [])],
-        goto=after,
+        goto=next_table,
     )
-    for learn, after in product((False, True), (QOS_FROM, CT_FROM))
+    for learn, next_table in product((False, True), (QOS_FROM, CT_FROM))
 }
 _BPDU_OF_TRUNK = Template(CLASSIFY, SPECIAL_FRAME, _BPDU, [record_bpdu()])
 
@@ -149,18 +149,18 @@ _OUTPUT_LAN = Template(OUTPUT, KNOWN, {NETWORK: Var("network"), OUT_PORT: Var("p
 
 
 @cache
-def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) -> TemplateSet:
+def _membership_templates(tagged: bool, learn: bool, flood: bool, next_table: Table) -> TemplateSet:
     """Return the flow templates that let a switch port send and receive frames in one network.
 
-    `after` is the next OpenFlow table for incoming frames.
+    `next_table` is the next OpenFlow table for incoming frames.
     """
-    if after is LAN_FROM:
+    if next_table is LAN_FROM:
         output_template = _OUTPUT_LAN
     elif tagged:
         output_template = _OUTPUT_TAGGED
     else:
         output_template = _OUTPUT_UNTAGGED
-    return TemplateSet(_classify_template(tagged, learn, flood, after), output_template)
+    return TemplateSet(_classify_template(tagged, learn, flood, next_table), output_template)
 
 
 def table_after_classify(port: SwitchPort) -> Table:
@@ -181,11 +181,11 @@ def _vlan_interface_flows(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow
 
     Frames are tagged on the parent network device and untagged on the patch port.
     """
-    mark = cookie(port.owner)
+    flow_cookie = cookie(port.owner)
     vid = VID_PRESENT | vlan.vid
-    yield _CLASSIFY_TAGGED(mark, device=vlan.device, vid=vid, far=vlan.far)
-    yield _CLASSIFY_RETURNED(mark, far=vlan.far, vid=vid, device=vlan.device)
-    yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
+    yield _CLASSIFY_TAGGED(flow_cookie, device=vlan.device, vid=vid, patch_port=vlan.far)
+    yield _CLASSIFY_RETURNED(flow_cookie, patch_port=vlan.far, vid=vid, device=vlan.device)
+    yield from (template(flow_cookie, port=port.ofport) for template in _TAGGED_TWICE)
 
 
 def _bpdu_flow(port: SwitchPort) -> Flow:
@@ -193,50 +193,52 @@ def _bpdu_flow(port: SwitchPort) -> Flow:
 
     BPDUs are untagged, so the flow forwards them only if the uplink carries an untagged network.
     """
-    mark = cookie(port.owner)
+    flow_cookie = cookie(port.owner)
     learned = cookie(port.owner, LEARNED_RULE)
     for membership in port.memberships:
         if membership.vid is None:
             template = _CLASSIFY_BPDU[membership.learn, table_after_classify(port)]
-            return template(mark, port=port.ofport, learned=learned, network=membership.tag)
-    return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
+            return template(flow_cookie, port=port.ofport, learned=learned, network=membership.tag)
+    return _BPDU_OF_TRUNK(flow_cookie, port=port.ofport, learned=learned)
 
 
 def port_flows(port: SwitchPort) -> Iterator[Entry]:
+    """Yield the flows of one port in tables classify and output."""
     if port.vlan is not None:
         yield from _vlan_interface_flows(port, port.vlan)
-    mark = cookie(port.owner)
+    flow_cookie = cookie(port.owner)
     next_table = table_after_classify(port)
     if port.native is not None:
-        yield _CLASSIFY_UNDERLAY(mark, port=port.ofport)
-    elif port.outside:
+        # The untagged frames of this port are the host's own traffic.
+        yield _CLASSIFY_UNDERLAY(flow_cookie, port=port.ofport)
+    elif port.outside:  # The port leads to a physical network.
         yield _bpdu_flow(port)
         if any(membership.vid is not None for membership in port.memberships):
-            yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
+            yield from (template(flow_cookie, port=port.ofport) for template in _TAGGED_TWICE)
     for membership in port.memberships:
         if membership.vni is not None:
             yield _CLASSIFY_TUNNEL[membership.learn, membership.flood](
-                mark,
+                flow_cookie,
                 port=port.ofport,
                 vid=0,
                 network=membership.tag,
                 vni=membership.vni,
                 mesh=membership.mesh,
             )
-            yield _OUTPUT_TUNNEL(mark, network=membership.tag, port=port.ofport, vni=membership.vni)
+            yield _OUTPUT_TUNNEL(flow_cookie, network=membership.tag, port=port.ofport, vni=membership.vni)
             continue
         if membership.mesh == SERVICE:
-            yield _FROM_SERVICE(mark, port=port.ofport, network=membership.tag)
-            yield _INTO_SERVICE(mark, port=port.ofport, network=membership.tag)
+            yield _FROM_SERVICE(flow_cookie, port=port.ofport, network=membership.tag)
+            yield _INTO_SERVICE(flow_cookie, port=port.ofport, network=membership.tag)
             continue
         templates = _membership_templates(
-            membership.vid is not None,
-            membership.learn,
-            membership.flood,
-            LAN_FROM if membership.gateway else next_table,
+            tagged=membership.vid is not None,
+            learn=membership.learn,
+            flood=membership.flood,
+            next_table=LAN_FROM if membership.gateway else next_table,
         )
         vid = 0 if membership.vid is None else VID_PRESENT | membership.vid
-        yield from templates.of(mark, port.ofport, vid, membership.tag)
+        yield from templates.of(flow_cookie, port.ofport, vid, membership.tag)
 
 
 def underlay_flows(owner: Owner, underlay: Underlay) -> Iterator[Flow]:

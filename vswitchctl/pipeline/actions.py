@@ -122,6 +122,10 @@ _NAT_PORT = 16
 _NAT_IPV4_LAST = 2
 """The flag that shows that a NAT action contains the end of an IPv4 range (NX_NAT_RANGE_IPV4_MAX)."""
 
+# The flags that select source or destination NAT (NX_NAT_F_SRC and NX_NAT_F_DST).
+_NAT_SOURCE = 1
+_NAT_DESTINATION = 2
+
 _NAT_PERSISTENT = 4
 """The flag NX_NAT_F_PERSISTENT, which gives a client the same NAT address for all destinations."""
 
@@ -162,7 +166,8 @@ def size(parts: Sequence[Part]) -> int:
 
 def pad(parts: Sequence[Part]) -> tuple[Part, ...]:
     """Pad an encoded action or instruction with zeroes to a multiple of 8 bytes, as OpenFlow requires."""
-    return (*parts, bytes(-size(parts) % 8))
+    missing_bytes = (-size(parts)) % 8
+    return (*parts, bytes(missing_bytes))
 
 
 def _u16(*values: int) -> bytes:
@@ -174,6 +179,7 @@ def _u32(value: int) -> bytes:
 
 
 def _encode_action(kind: int, *body: Part) -> tuple[Part, ...]:
+    # The header contains the padded length, so a placeholder header is replaced after padding.
     padded = pad((_u16(kind, 0), *body))
     return (_u16(kind, size(padded)), *padded[1:])
 
@@ -285,6 +291,7 @@ def set_queue(queue: int | Var) -> Action:
 
 def resubmit(table: Table) -> Action:
     """Process the packet in another table, and then continue with the remaining actions of this flow."""
+    # The 16-bit form of OFPP_IN_PORT keeps the packet's ingress port.
     body = _u16(OFPP_IN_PORT & 0xFFFF) + bytes([table.id]) + bytes(3)
     return Action("resubmit", _encode_nicira(_RESUBMIT_TABLE, body), goes_to=table)
 
@@ -344,14 +351,14 @@ def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> A
 
     Set `end` to 'src' for source NAT or to 'dst' for destination NAT. The port is optional.
     """
-    length, present = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
-    direction = {"src": 1, "dst": 2}[end]
+    length, range_flags = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
+    direction = {"src": _NAT_SOURCE, "dst": _NAT_DESTINATION}[end]
     port_parts: tuple[Part, ...] = ()
     if port is not None:
-        present |= _NAT_PORT
+        range_flags |= _NAT_PORT
         port_parts = number(2, port, limit=0xFFFF)
     address_parts = number(length, address, limit=(1 << (8 * length)) - 1)
-    flags = _u16(direction, present)
+    flags = _u16(direction, range_flags)
     return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *address_parts, *port_parts))
 
 
@@ -362,7 +369,7 @@ def translate_as_before() -> Action:
 
 def nat_pool(first: int | Var, last: int | Var) -> Action:
     """Return a source NAT action that selects an IPv4 address between `first` and `last`."""
-    flags = _u16(1 | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
+    flags = _u16(_NAT_SOURCE | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
     addresses = number(4, first, limit=0xFFFFFFFF) + number(4, last, limit=0xFFFFFFFF)
     return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *addresses))
 
@@ -392,7 +399,15 @@ _MODULO_N = 0
 
 def hash_source_address(count: int, into: Bits) -> Action:
     """Store a hash of the source IP address in `into`, as a number below `count` (multipath)."""
-    body = _u16(_HASH_NW_SRC, 0, 0, _MODULO_N, count - 1) + bytes(6) + _encode_range(into)
+    basis = 0
+    highest_result = count - 1
+    body = (
+        _u16(_HASH_NW_SRC, basis)
+        + bytes(2)
+        + _u16(_MODULO_N, highest_result)
+        + bytes(6)
+        + _encode_range(into)
+    )
     parts = _encode_nicira(_MULTIPATH, body, _u32(into.field.action_header))
     return Action("multipath", parts, frozenset({into.name}))
 
@@ -475,9 +490,11 @@ class Spec:
 
 # The flags in the header of a learn action's flow_mod_spec. See ovs-actions(7).
 # - `_FROM_VALUE` means that the source is a constant instead of a packet field.
+# - `_TO_MATCH` adds a match to the learned flow.
 # - `_TO_LOAD` adds a load action to the learned flow.
 # - `_TO_OUTPUT` adds an output action to the learned flow.
 _FROM_VALUE = 1 << 13
+_TO_MATCH = 0
 _TO_LOAD = 1 << 11
 _TO_OUTPUT = 2 << 11
 
@@ -502,7 +519,7 @@ def copy_spec(src: Target | int | Var, dst: Target) -> Spec:
 
     The value to match comes from `src`, which is a constant or a field of the current packet.
     """
-    return Spec(_encode_spec(src, dst, 0), matches=dst.name)
+    return Spec(_encode_spec(src, dst, _TO_MATCH), matches=dst.name)
 
 
 def load_spec(src: Target | int | Var, dst: Target) -> Spec:
@@ -556,13 +573,17 @@ def learn(
         )
     _check_specs(table, specs)
     flags = _DELETE_LEARNED if delete_learned else 0
-    times = (_u16(idle_timeout), *number(2, hard_timeout, limit=0xFFFF), _u16(priority))
-    mark = number(8, cookie, limit=(1 << 64) - 1)
-    rest: tuple[Part, ...] = (_u16(flags) + bytes([table.id, 0]) + _u16(0, 0),)
+    timeouts_and_priority = (_u16(idle_timeout), *number(2, hard_timeout, limit=0xFFFF), _u16(priority))
+    cookie_parts = number(8, cookie, limit=(1 << 64) - 1)
+    # The zeroes are padding and the unused timeouts for TCP FIN.
+    options: tuple[Part, ...] = (_u16(flags) + bytes([table.id, 0]) + _u16(0, 0),)
     if limit:
-        rest += (*number(4, limit, limit=0xFFFFFFFF), _u16(0, 0))
+        # Only NXAST_LEARN2 has a limit. The zeroes say that no field receives the action's result.
+        options += (*number(4, limit, limit=0xFFFFFFFF), _u16(0, 0))
     body = [part for spec in specs for part in spec.parts]
-    parts = _encode_nicira(_LEARN2 if limit else _LEARN, *times, *mark, *rest, *body)
+    parts = _encode_nicira(
+        _LEARN2 if limit else _LEARN, *timeouts_and_priority, *cookie_parts, *options, *body
+    )
     return Action("learn", parts, frozenset({f"learn:{table.name}"}))
 
 

@@ -146,8 +146,8 @@ def is_third_party(app: str) -> bool:
 def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
     """Return the built-in OpenFlow tables and the tables that plugins add, keyed by table number.
 
-    A plugin is skipped if none of its tables is inserted into a pipeline stage. Raises InternalError if two
-    tables have the same name or number.
+    A plugin adds its tables only if at least one of them names a `stage`, which is the place in the pipeline
+    where the table is inserted. Raises InternalError if two tables have the same name or number.
     """
     tables = dict(BY_ID)
     for app in apps:

@@ -27,7 +27,8 @@ def count_shares(targets: int) -> int:
     """Return the number of shares for this many targets. The result is a power of two."""
     if targets <= 1:
         return 1
-    return max(MIN_SHARES, 1 << (targets - 1).bit_length())
+    next_power_of_two = 1 << (targets - 1).bit_length()
+    return max(MIN_SHARES, next_power_of_two)
 
 
 def address_share(address: str, shares: int) -> int:
@@ -36,9 +37,10 @@ def address_share(address: str, shares: int) -> int:
     The action uses the final round of Bob Jenkins's lookup3, which Open vSwitch keeps unchanged between its
     releases (jhash_bytes in lib/jhash.c).
     """
-    start = 0xDEADBEEF + 4
+    start = 0xDEADBEEF + 4  # The hash starts with this constant plus the length of the key in bytes.
     key = int.from_bytes(IPv4Address(address).packed, sys.byteorder)
     words = [(start + key) & _WORD, start, start]
+    # Each step rotates one of the three words left by `distance` bits, and mixes it into the next word.
     for step, distance in enumerate((14, 11, 25, 16, 4, 14, 24)):
         source = words[(step + 1) % 3]
         changed = (step + 2) % 3

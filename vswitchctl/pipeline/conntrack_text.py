@@ -11,10 +11,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 from vswitchctl.model.state.conntrack import Connection, Ends, canonical_address
 from vswitchctl.runtime.memo import function_cache
 
+# The attributes at the end of a line look like ',zone=5,protoinfo=(state=ESTABLISHED)'.
 _ATTRIBUTES = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
 _LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_ATTRIBUTES}")
 _SIDE = r"\(src=([0-9a-f.:]+),dst=([0-9a-f.:]+),sport=([0-9]{1,5}),dport=([0-9]{1,5})\)"
@@ -32,8 +34,17 @@ _MAX_WORD = 2**32 - 1
 _MAX_COUNT = 2**64 - 1
 _MAX_LABELS = 2**128 - 1
 
-_Attributes = tuple[int, int | None, int, int, str, str, Ends | None]
-"""The zone, timeout, mark, labels, state, helper and parent of a connection."""
+
+class _Attributes(NamedTuple):
+    """The fields of a `Connection` that follow its two directions, in the same order."""
+
+    zone: int
+    timeout: int | None
+    mark: int
+    labels: int
+    state: str
+    helper: str
+    parent: Ends | None
 
 
 def parse_connections(text: str) -> Iterator[Connection]:
@@ -46,9 +57,9 @@ def parse_connections(text: str) -> Iterator[Connection]:
 
 def parse_connection(line: str) -> Connection:
     """Parse one conntrack entry. Raises ValueError if the line is invalid."""
-    usual = _TCP_OR_UDP_LINE.fullmatch(line)
-    if usual is not None:
-        protocol, source, destination, sport_text, dport_text, *reply, rest = usual.groups()
+    common_format = _TCP_OR_UDP_LINE.fullmatch(line)
+    if common_format is not None:
+        protocol, source, destination, sport_text, dport_text, *reply, attributes = common_format.groups()
         src = canonical_address(source)
         dst = canonical_address(destination)
         sport = int(sport_text)
@@ -59,10 +70,11 @@ def parse_connection(line: str) -> Connection:
         reply_dport = sport
         # With NAT, the reply has other addresses or ports.
         if reply != [destination, source, dport_text, sport_text]:
-            reply_src = canonical_address(reply[0])
-            reply_dst = canonical_address(reply[1])
-            reply_sport = int(reply[2])
-            reply_dport = int(reply[3])
+            reply_source, reply_destination, reply_sport_text, reply_dport_text = reply
+            reply_src = canonical_address(reply_source)
+            reply_dst = canonical_address(reply_destination)
+            reply_sport = int(reply_sport_text)
+            reply_dport = int(reply_dport_text)
         if sport > _MAX_PORT or dport > _MAX_PORT or reply_sport > _MAX_PORT or reply_dport > _MAX_PORT:
             raise ValueError(
                 f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_MAX_PORT}"
@@ -71,29 +83,35 @@ def parse_connection(line: str) -> Connection:
             protocol,
             Ends(src, dst, sport, dport),
             Ends(reply_src, reply_dst, reply_sport, reply_dport),
-            *_parse_attributes(rest),
+            *_parse_attributes(attributes),
         )
     match = _LINE.fullmatch(line)
     if match is None:
         raise ValueError(f"cannot parse this line as a conntrack entry: {line[:200]!r}")
-    protocol, original, answer, rest = match.groups()
-    return Connection(protocol, _parse_tuple(original), _parse_tuple(answer), *_parse_attributes(rest))
+    protocol, original, reply_text, attributes = match.groups()
+    return Connection(
+        protocol, _parse_tuple(original), _parse_tuple(reply_text), *_parse_attributes(attributes)
+    )
 
 
 @function_cache(maxsize=1024)
 def _parse_attributes(text: str) -> _Attributes:
     if not _PAIRS.fullmatch(text):
         raise ValueError(f"cannot parse the end of a conntrack entry: {text[:200]!r}")
-    rest = dict(_PAIR.findall(text))
-    return (
-        _parse_number(rest, "zone", _MAX_ZONE),
-        _parse_number(rest, "timeout", _MAX_WORD) if "timeout" in rest else None,
-        _parse_number(rest, "mark", _MAX_WORD),
-        _parse_number(rest, "labels", _MAX_LABELS),
-        _parse_state(rest.get("protoinfo", "")),
-        rest.get("helper", ""),
-        _parse_tuple(rest["parent"][1:-1]) if "parent" in rest else None,
+    attributes = dict(_PAIR.findall(text))
+    return _Attributes(
+        zone=_parse_number(attributes, "zone", _MAX_ZONE),
+        timeout=_parse_number(attributes, "timeout", _MAX_WORD) if "timeout" in attributes else None,
+        mark=_parse_number(attributes, "mark", _MAX_WORD),
+        labels=_parse_number(attributes, "labels", _MAX_LABELS),
+        state=_parse_state(attributes.get("protoinfo", "")),
+        helper=attributes.get("helper", ""),
+        parent=_parse_tuple(_without_parentheses(attributes["parent"])) if "parent" in attributes else None,
     )
+
+
+def _without_parentheses(text: str) -> str:
+    return text[1:-1]
 
 
 def _parse_pairs(text: str) -> dict[str, str]:
@@ -147,7 +165,7 @@ def _parse_state(protoinfo: str) -> str:
     """
     if not protoinfo:
         return ""
-    values = _parse_pairs(protoinfo[1:-1])
+    values = _parse_pairs(_without_parentheses(protoinfo))
     names = ("state", "state_orig", "state_reply")
     states = list(dict.fromkeys(values[name] for name in names if name in values))
     for state in states:

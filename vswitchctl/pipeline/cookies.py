@@ -65,7 +65,7 @@ DEFAULT_DENY_RULES = {"in": 0xFFFD, "out": 0xFFFC}
 
 def _hash_owner(owner: Owner) -> int:
     digest = blake2b(owner.text.encode(), digest_size=5).digest()
-    return MAGIC | int.from_bytes(digest, "big") << RULE_BITS
+    return MAGIC | (int.from_bytes(digest, "big") << RULE_BITS)
 
 
 _cached_owner_hash = function_cache(maxsize=65536)(_hash_owner)
@@ -89,7 +89,7 @@ def cookie(owner: Owner, rule: int = 0) -> int:
 
 
 def is_ours(value: int) -> bool:
-    return value & MASK == MAGIC
+    return (value & MASK) == MAGIC
 
 
 def rule_number(value: int) -> int:
@@ -98,7 +98,7 @@ def rule_number(value: int) -> int:
 
 def without_rule(value: int) -> int:
     """Clear the rule number in a flow cookie, so that the cookie identifies only the topology object."""
-    return value >> RULE_BITS << RULE_BITS
+    return (value >> RULE_BITS) << RULE_BITS
 
 
 def beginning(owner: Owner) -> bytes:
@@ -106,7 +106,8 @@ def beginning(owner: Owner) -> bytes:
 
     Use the prefix to find the object's flows, because an encoded `FlowValue` starts with its cookie.
     """
-    return cookie(owner).to_bytes(8, "big")[: -RULE_BITS // 8]
+    rule_bytes = RULE_BITS // 8
+    return cookie(owner).to_bytes(8, "big")[:-rule_bytes]
 
 
 def is_learned(value: int) -> bool:
@@ -140,9 +141,15 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
 
 
 def default_deny_cookies(rules: Iterable[AclCookie]) -> dict[int, int]:
-    """Map the cookie of each ACL's last rule of a direction to that of the default deny which follows it."""
-    last = {(acl, rule.direction): mark for acl, _, rule, mark in rules}
-    return {mark: without_rule(mark) | DEFAULT_DENY_RULES[direction] for (_, direction), mark in last.items()}
+    """Return the cookies of the default deny flows, of which an ACL has one for each direction with rules.
+
+    The key is the cookie of the ACL's last rule in that direction.
+    """
+    last_cookies = {(entry.acl, entry.rule.direction): entry.cookie for entry in rules}
+    return {
+        last_cookie: without_rule(last_cookie) | DEFAULT_DENY_RULES[direction]
+        for (_, direction), last_cookie in last_cookies.items()
+    }
 
 
 def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
@@ -168,9 +175,10 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
     owner = owners.get(without_rule(value)) if is_ours(value) else None
     if owner is None:
         return None
-    rule = owners.get(value, owner)
-    if rule is not owner:
-        return owner, int(split_entity(rule.entity).last_part)
+    # An ACL rule has an entry of its own, whose name ends in the rule's position, as in 'acls/web/3'.
+    rule_owner = owners.get(value, owner)
+    if rule_owner is not owner:
+        return owner, int(split_entity(rule_owner.entity).last_part)
     if is_blocked(value) or is_default_deny(value):
         return owner, 0
     return owner, rule_number(value)

@@ -42,9 +42,10 @@ controller.
 """
 
 _DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
-_CURRENT = re.compile(r"\s+flows\s+: \(current (\d+)\)")
+_CURRENT_FLOW_COUNT = re.compile(r"\s+flows\s+: \(current (\d+)\)")
 _BRIDGE = re.compile(r"  (\S+):")
 _PORT = re.compile(r"    (\S+) (\d+)/(\d+): \(.*")
+# In 'ipv4(src=10.0.0.0/255.0.0.0)', `_GROUP` finds 'ipv4' and its content. `_PART` finds 'src' and its mask.
 _GROUP = re.compile(r"(\w+)\(([^()]*)\)")
 _PART = re.compile(r"(\w+)=[^,/]*/([^,]*)")
 
@@ -117,13 +118,16 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
             continue
         zone = _ZONE.search(key)
         zone_number = int(zone[1], 0) if zone else 0
-        yield Megaflow(ufid, key, int(port[1]), zone_number, int(packets), actions)
+        yield Megaflow(
+            ufid=ufid, key=key, port=int(port[1]), zone=zone_number, packets=int(packets), actions=actions
+        )
 
 
 def _drops_packet(actions: str) -> bool:
     for action in _split_actions(actions):
         length_check = _LENGTH_CHECK.fullmatch(action)
         if length_check:
+            # The last argument, le(...), has the actions for packets that are not too long.
             *_, short_branch = _split_actions(length_check[1])
             if not _drops_packet(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
@@ -183,6 +187,7 @@ def _mask_text(mask: str) -> str:
 
 
 def _is_zero(mask: str) -> bool:
+    """Check whether a mask is zero in any notation, such as '0x0', '0.0.0.0' or '::'."""
     return not mask.replace("0x", "").strip("0.:")
 
 
@@ -195,7 +200,7 @@ def parse_sizes(text: str) -> dict[str, int]:
         if match:
             datapath = match[1]
             continue
-        current = _CURRENT.match(line)
+        current = _CURRENT_FLOW_COUNT.match(line)
         if datapath and current:
             sizes[datapath] = int(current[1])
     return sizes

@@ -116,8 +116,8 @@ def _check_prerequisites(fields: Mapping[str, _FieldMatch]) -> None:
             required_match = fields.get(prerequisite.field)
             if (
                 required_match is None
-                or required_match.terms
-                or required_match.base & prerequisite.mask not in prerequisite.values
+                or required_match.terms  # A variable could have any value.
+                or (required_match.base & prerequisite.mask) not in prerequisite.values
             ):
                 raise InternalError(
                     f"a match on field '{field_match.field.name}' requires that field '{prerequisite.field}' "
@@ -159,6 +159,7 @@ def _resolve_next(table: Table) -> Table:
     if stage is None:
         raise InternalError(f"table '{table.name}' cannot use goto=NEXT, because no stage follows it")
     entry = BY_ID[stage.entry_id]
+    # A plugin's table may always continue with its stage. A built-in table must declare the jump.
     if table.id not in stage.free_ids:
         _check_actions(table, (), entry)
     return entry
@@ -203,7 +204,7 @@ class _TemplateBase:
         self.vars = variables
         self._tables = tables
         self._names = (_COOKIE, *variables)
-        self._limits = _forbidden_bits(self._names, parts)
+        self._forbidden_masks = _forbidden_bits(self._names, parts)
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         """Return a tuple of the cookie followed by `values`, in the order of the names in `self.vars`."""
@@ -270,11 +271,18 @@ class Template(_TemplateBase):
             goto = _resolve_next(table)
         else:
             _check_actions(table, actions, goto)
-        head = joined([bytes([table.id]), *number(2, priority, limit=0xFFFF)])
-        mark = Number(8, 0, (Term(_COOKIE),), ((_COOKIE, (1 << 64) - 1),))
-        fixed = b"".join(value.to_bytes(2, "big") for value in (idle_timeout, hard_timeout, flags))
-        key: list[Part] = [*head, *_encode_match(table, match)]
-        value: list[Part] = [mark, fixed, *_encode_meter(table, meter), *_encode_instructions(actions, goto)]
+        table_and_priority = joined([bytes([table.id]), *number(2, priority, limit=0xFFFF)])
+        cookie_parts = number(8, Var(_COOKIE), limit=(1 << 64) - 1)
+        timeouts_and_flags = b"".join(
+            value.to_bytes(2, "big") for value in (idle_timeout, hard_timeout, flags)
+        )
+        key: list[Part] = [*table_and_priority, *_encode_match(table, match)]
+        value: list[Part] = [
+            *cookie_parts,
+            timeouts_and_flags,
+            *_encode_meter(table, meter),
+            *_encode_instructions(actions, goto),
+        ]
         super().__init__(
             f"table '{table.name}'", _variable_names(match, actions, meter, priority), [*key, *value]
         )
@@ -286,8 +294,8 @@ class Template(_TemplateBase):
     def __call__(self, cookie: int, **values: int) -> Flow:
         """Encode one flow. Raises InternalError if a variable is missing, unknown or too large."""
         row = self._row(cookie, values)
-        if any(map(and_, row, self._limits)):
-            _raise_invalid_row(self._tables, self._names, self._limits, row)
+        if any(map(and_, row, self._forbidden_masks)):
+            _raise_invalid_row(self._tables, self._names, self._forbidden_masks, row)
         data = self._layout.one(row)
         return Flow(data[: self._key_size], data[self._key_size :])
 
@@ -304,11 +312,13 @@ class Template(_TemplateBase):
                 f"variable '{name}' is allowed only in the match fields of the flow template for "
                 f"{self._tables}"
             )
+        # Encode one flow with the bitwise OR of all values. This checks at once that each value fits, and
+        # it produces the cookie and the instructions that all flows share.
         values[name] = reduce(or_, column, 0)
-        _, shared = self(cookie, **values)
+        _, shared_value = self(cookie, **values)
         row = zip(self._names, self._row(cookie, values), strict=True)
         columns = [column if variable == name else (value,) * len(column) for variable, value in row]
-        return [(data[: self._key_size], shared) for data in self._layout.many(columns, len(column))]
+        return [(data[: self._key_size], shared_value) for data in self._layout.many(columns, len(column))]
 
     @cached_property
     def _outside_match(self) -> frozenset[str]:
@@ -326,9 +336,14 @@ class Template(_TemplateBase):
                 f"cannot build flows from a template: each flow needs {len(self._names)} values, but "
                 f"has {len(columns)} (names of the required values: {', '.join(self._names)})"
             )
-        if any(reduce(or_, column) & bits for column, bits in zip(columns, self._limits, strict=True)):
-            invalid_rows = (row for row in zip(*columns, strict=True) if any(map(and_, row, self._limits)))
-            _raise_invalid_row(self._tables, self._names, self._limits, next(invalid_rows))
+        # The bitwise OR of a column has a forbidden bit if any value in the column has one.
+        if any(
+            reduce(or_, column) & bits for column, bits in zip(columns, self._forbidden_masks, strict=True)
+        ):
+            invalid_rows = (
+                row for row in zip(*columns, strict=True) if any(map(and_, row, self._forbidden_masks))
+            )
+            _raise_invalid_row(self._tables, self._names, self._forbidden_masks, next(invalid_rows))
         packed = self._layout.many(columns, len(columns[0]))
         return {data[: self._key_size]: data[self._key_size :] for data in packed}
 
@@ -341,6 +356,7 @@ class TemplateSet(_TemplateBase):
     """
 
     def __init__(self, *templates: Template) -> None:
+        # Each flow has two halves: its key with the match, and its value with the instructions.
         self._halves = [tuple(half) for template in templates for half in template.parts]
         variables = dict.fromkeys(name for template in templates for name in template.vars)
         tables = ", ".join(dict.fromkeys(template.table.name for template in templates))
@@ -362,21 +378,25 @@ class TemplateSet(_TemplateBase):
         Call the function with the flow cookie, followed by a value for each variable in `self.vars`. It
         raises InternalError if a value is too large.
         """
-        refuse = partial(_raise_invalid_row, self._tables, self._names, self._limits)
-        return generate_packer(list(zip(self._names, self._limits, strict=True)), self._halves, refuse)
+        refuse = partial(_raise_invalid_row, self._tables, self._names, self._forbidden_masks)
+        return generate_packer(
+            list(zip(self._names, self._forbidden_masks, strict=True)), self._halves, refuse
+        )
 
 
-def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | None) -> tuple[str, ...]:
+def _variable_names(
+    match: Match, actions: Sequence[Action], *meter_and_priority: int | Var | None
+) -> tuple[str, ...]:
     """Return the names of a flow template's variables, in order of first appearance."""
     values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
     matched = [value.name for value in values if isinstance(value, Var)]
-    extras = [extra.name for extra in last if isinstance(extra, Var)]
+    extras = [extra.name for extra in meter_and_priority if isinstance(extra, Var)]
     return tuple(dict.fromkeys([*matched, *names(actions), *extras]))
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
     """For each template variable, return a mask of the bits that do not fit into its OpenFlow field."""
-    allowed = dict.fromkeys(columns, -1)
+    allowed = dict.fromkeys(columns, -1)  # In -1, all bits are set.
     for part in parts:
         if isinstance(part, Number):
             for name, bits in part.limit:

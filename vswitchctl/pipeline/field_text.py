@@ -38,7 +38,7 @@ def _format_port(value: int) -> str:
 def _select_formatter(field: Field) -> Callable[[int], str]:
     if field is IN_PORT:
         return _format_port
-    if field.length == 6:
+    if field.length == 6:  # Only MAC addresses have six bytes.
         return _format_mac
     if field.name in _IPV4:
         return _format_ipv4
@@ -67,8 +67,10 @@ def value_text(field: Field, value: int, mask: int) -> str:
         return formatter(value)
     if formatter in {_format_ipv4, _format_ipv6}:
         host_bits = (mask ^ field.full).bit_length()
-        if mask == field.full >> host_bits << host_bits:
+        prefix_mask = (field.full >> host_bits) << host_bits
+        if mask == prefix_mask:
             return f"{formatter(value)}/{field.bits - host_bits}"
     elif formatter is str:
+        # A decimal field is shown in hexadecimal if it has a mask.
         formatter = hex
     return f"{formatter(value)}/{formatter(mask)}"

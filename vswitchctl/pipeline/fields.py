@@ -202,6 +202,7 @@ class Field:
 
     @property
     def masked_header(self) -> int:
+        """Return the OXM header for a match with a mask, whose length counts both the value and the mask."""
         return (self.header & ~0xFF) | HAS_MASK | (len(self.experimenter) + self.length * 2)
 
     @property
@@ -263,6 +264,8 @@ def _declare_field(
 ) -> Field:
     """Create an OpenFlow field definition, and register it in `FIELDS`.
 
+    `length` is in bytes. Pass `bits` only if the field does not use all bits of these bytes.
+
     Declare fields in the order in which Open vSwitch encodes them in a match.
 
     Inside actions, Open vSwitch identifies some fields by an older NXM header. For those fields, pass the
@@ -286,7 +289,8 @@ def _declare_field(
 
 CONJ_ID = _declare_field("conj_id", NXM, 37, 4, maskable=False)
 IN_PORT = _declare_field("in_port", OXM, 0, 4, maskable=False)
-IN_PORT_NXM = replace(IN_PORT, header=OF << 16 | 2, action_header=OF << 16 | 2, bits=16)
+_IN_PORT_NXM_HEADER = _oxm_header(OF, number=0, length=2)
+IN_PORT_NXM = replace(IN_PORT, header=_IN_PORT_NXM_HEADER, action_header=_IN_PORT_NXM_HEADER, bits=16)
 """The 16-bit form of in_port (NXM_OF_IN_PORT). Only `actions.clear_in_port` uses it."""
 ETH_SRC = _declare_field("dl_src", OXM, 4, 6, nxm=(OF, 2))
 ETH_DST = _declare_field("dl_dst", OXM, 3, 6, nxm=(OF, 1))

@@ -47,7 +47,8 @@ class Names:
     routers: Mapping[int, str] = field(default_factory=dict)
 
 
-_ETHERNET = {hex(ETH_TYPE_IPV4): "IPv4", f"{ETH_TYPE_ARP:#x}": "ARP", hex(ETH_TYPE_IPV6): "IPv6"}
+_VLAN_ID_MASK = 0xFFF
+_ETHERTYPE_NAMES = {hex(ETH_TYPE_IPV4): "IPv4", f"{ETH_TYPE_ARP:#x}": "ARP", hex(ETH_TYPE_IPV6): "IPv6"}
 _PROTOCOLS = {"1": "ICMP", "6": "TCP", "17": "UDP", "58": "ICMPv6", "132": "SCTP"}
 _PROTOCOL_KEYWORDS = {
     "ip": "IPv4", "ipv6": "IPv6", "arp": "ARP", "icmp": "ICMP", "icmp6": "ICMPv6", "tcp": "TCP over IPv4",
@@ -96,8 +97,9 @@ def _field_words(name: str, value: str, names: Names) -> str:
 def _register_words(name: str, text: str, names: Names) -> str:
     value, _, mask = text.partition("/")
     number = _parse_number(value)
-    mask_bits = _parse_number(mask) if mask else -1
+    mask_bits = _parse_number(mask) if mask else -1  # Without a mask, all bits are matched.
     parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & mask_bits]
+    # `DNS_NAME` shares its register with the next hop, and only its mask tells them apart.
     if (name, mask_bits) == (DNS_NAME.field.name, DNS_NAME.mask):
         parts = [DNS_NAME]
     if not parts:
@@ -115,13 +117,13 @@ def _value_words(bits: Bits, value: int, names: Names) -> str:
     if bits is ROUTER:
         return f"router {names.routers.get(value, value)}"
     if bits is PUNT_REASON:
-        return _punt_words(value & 0xFF)
+        return _punt_words(value & 0xFF)  # The low byte is the opcode.
     flag = bits.name if value else f"not {bits.name}"
     return flag if bits.width == 1 else f"{bits.name} {value}"
 
 
-_FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
-_STATES = (
+_CT_STATE_FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
+_CT_STATE_WORDS = (
     "new",
     "established",
     "related",
@@ -137,13 +139,13 @@ def _state_words(text: str) -> str:
     """Describe a ct_state match in words. The input is either 'value/mask' or flags such as '+trk-inv'."""
     value, _, mask = text.partition("/")
     if value[:1] in "+-":
-        flags = sum(1 << bit for bit, name in enumerate(_FLAGS) if f"+{name}" in text)
-        mask_bits = flags | sum(1 << bit for bit, name in enumerate(_FLAGS) if f"-{name}" in text)
+        flags = sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"+{name}" in text)
+        mask_bits = flags | sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"-{name}" in text)
     else:
         flags = _parse_number(value)
         mask_bits = _parse_number(mask)
     words = []
-    for bit, word in enumerate(_STATES):
+    for bit, word in enumerate(_CT_STATE_WORDS):
         if mask_bits & (1 << bit):
             words.append(word if flags & (1 << bit) else f"not {word}")
     return " and ".join(words) or f"ct_state {text}"
@@ -151,7 +153,7 @@ def _state_words(text: str) -> str:
 
 def action_words(text: str, names: Names) -> str:
     """Translate actions from ovs-ofctl syntax into words, such as 'remove VLAN tag, decrement TTL'."""
-    words = [_action_words(part, names) for part in split_actions(text)]
+    words = [_single_action_words(part, names) for part in split_actions(text)]
     return ", ".join(filter(None, words)) or "drop"
 
 
@@ -178,7 +180,7 @@ The readable description of a flow omits these actions, and just says "send to t
 """
 
 
-def _action_words(action: str, names: Names) -> str:
+def _single_action_words(action: str, names: Names) -> str:
     if _PUNT_DETAIL.fullmatch(action):
         return ""
     kind, _, rest = action.partition(":")
@@ -198,13 +200,15 @@ def _action_words(action: str, names: Names) -> str:
 
 
 def _load_words(text: str, names: Names) -> str:
+    """Describe a load such as '0x1->reg2[0]'. Return '' if its target is not a named register."""
     value, _, target = text.partition("->")
     match = _REGISTER.fullmatch(target)
     if match is None:
         return ""
-    first = int(match[2] or 0)
+    register, first_bit, _ = match.groups()
+    offset = int(first_bit or 0)
     for bits in REGISTERS.values():
-        if bits.field.name == match[1] and bits.offset == first:
+        if bits.field.name == register and bits.offset == offset:
             return _value_words(bits, _parse_number(value), names)
     return ""
 
@@ -246,9 +250,10 @@ def _punt_words(number: int) -> str:
 
 
 def _vlan_words(value: str) -> str:
-    return f"VLAN {_parse_number(value) & 0xFFF}" if _parse_number(value) else "untagged"
+    return f"VLAN {_parse_number(value) & _VLAN_ID_MASK}" if _parse_number(value) else "untagged"
 
 
+# Each flag of ct_mark has one description for when it is set, and one for when it is clear.
 _MARKS = (
     (CARRIED, "transferred from another switch", "not transferred"),
     (RENEWED, "renewed", "not renewed"),
@@ -263,7 +268,7 @@ def _mark_words(value: str) -> str:
     value_text, _, mask = value.partition("/")
     bits = _parse_number(value_text)
     mask_bits = _parse_number(mask or "0xffffffff")
-    words = [yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit]
+    words = [if_set if bits & bit else if_clear for bit, if_set, if_clear in _MARKS if mask_bits & bit]
     return "connection " + ", ".join(words)
 
 
@@ -275,14 +280,14 @@ def _prefix_formatter(words: str) -> Callable[[str], str]:
     return lambda value: f"{words} {value}"
 
 
-_PORTS = ("tcp", "udp", "sctp", "ct_tp", "tp")
+_PORT_FIELD_PREFIXES = ("tcp", "udp", "sctp", "ct_tp", "tp")
 _FIELD_FORMATTERS: dict[str, Callable[[str], str]] = {
     **{name: _prefix_formatter(words) for name, words in _ADDRESSES.items()},
-    **{f"{kind}_dst": lambda value: f"to port {_to_decimal(value)}" for kind in _PORTS},
-    **{f"{kind}_src": lambda value: f"from port {_to_decimal(value)}" for kind in _PORTS},
+    **{f"{kind}_dst": lambda value: f"to port {_to_decimal(value)}" for kind in _PORT_FIELD_PREFIXES},
+    **{f"{kind}_src": lambda value: f"from port {_to_decimal(value)}" for kind in _PORT_FIELD_PREFIXES},
     **{name: _constant_formatter(word) for name, word in _PROTOCOL_KEYWORDS.items()},
     "dl_vlan": _prefix_formatter("VLAN"),
-    "dl_type": lambda value: _ETHERNET.get(value, f"dl_type {value}"),
+    "dl_type": lambda value: _ETHERTYPE_NAMES.get(value, f"dl_type {value}"),
     "nw_proto": lambda value: _PROTOCOLS.get(value, f"protocol {value}"),
     "ct_nw_proto": lambda value: _PROTOCOLS.get(_to_decimal(value), f"protocol {value}"),
     "vlan_vid": _vlan_words,
@@ -320,7 +325,7 @@ _ACTION_FORMATTERS = (
     (re.compile(r"push_vlan:.*"), lambda match, _: ""),
     (
         re.compile(r"set_field:(\w+)->vlan_vid$"),
-        lambda match, _: f"add VLAN tag {_parse_number(match[1]) & 0xFFF}",
+        lambda match, _: f"add VLAN tag {_parse_number(match[1]) & _VLAN_ID_MASK}",
     ),
     (re.compile(r"pop_vlan$"), lambda match, _: "remove VLAN tag"),
     (

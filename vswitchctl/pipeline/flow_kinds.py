@@ -51,7 +51,18 @@ MAX_CACHED_LAYOUTS = 16
 The entries are searched one by one, so a longer list could be slower than parsing the flow.
 """
 
+_MATCH_START = 3
+"""The offset of the match in a flow's key, after the table number and the priority."""
+
+# The positions of the parts of an encoded instruction or action.
+_TYPE = slice(0, 2)
+_LENGTH = slice(2, 4)
+_EXPERIMENTER_AND_SUBTYPE = slice(4, 10)
+_FIRST_PORT_BYTE = slice(4, 5)
+_ACTION_LIST = slice(8, None)
+
 Kind = tuple[int, bytes, bytes]
+"""A flow's table number, the signature of its match and the signature of its instructions."""
 
 
 def kind(key: FlowKey, value: FlowValue) -> Kind:
@@ -69,9 +80,10 @@ def _match_signature(key: FlowKey) -> bytes:
     except for the value of ct_state.
     """
     fields = b""
-    start = 3
+    start = _MATCH_START
     end = len(key)
     while start + 4 <= end:
+        # An OXM header has three bytes that identify the field, and one byte for the length of the value.
         header = key[start : start + 4]
         field_end = start + 4 + header[3]
         fields += key[start:field_end] if header[:3] == CT_STATE else header
@@ -82,9 +94,9 @@ def _match_signature(key: FlowKey) -> bytes:
 def _instruction_signature(data: bytes) -> bytes:
     instructions = []
     for instruction in _split_items(data):
-        if instruction[:2] == APPLY_ACTIONS:
-            instructions += [_action_signature(action) for action in _split_items(instruction[8:])]
-        elif instruction[:2] != METER:
+        if instruction[_TYPE] == APPLY_ACTIONS:
+            instructions += [_action_signature(action) for action in _split_items(instruction[_ACTION_LIST])]
+        elif instruction[_TYPE] != METER:
             instructions.append(instruction)
     return b"".join(instructions)
 
@@ -99,13 +111,13 @@ def _significant_length(action: bytes) -> int:
     For an output action, this includes the first byte of the port number, which shows whether the port is
     reserved.
     """
-    if action[:2] == SET_FIELD:
-        return 8
-    if action[4:10] == LOAD:
-        return 16
-    if action[4:10] == CONJUNCTION:
-        return 10
-    if action[:2] == OUTPUT and action[4:5] != RESERVED:
+    if action[_TYPE] == SET_FIELD:
+        return 8  # The action's header and the OXM header of the field.
+    if action[_EXPERIMENTER_AND_SUBTYPE] == LOAD:
+        return 16  # Everything before the loaded value.
+    if action[_EXPERIMENTER_AND_SUBTYPE] == CONJUNCTION:
+        return 10  # Everything up to the subtype.
+    if action[_TYPE] == OUTPUT and action[_FIRST_PORT_BYTE] != RESERVED:
         return 5
     return len(action)
 
@@ -114,14 +126,16 @@ class Kinds:
     """Classifies flows by the datapath features that they need, and caches the results."""
 
     def __init__(self) -> None:
+        # The key is a table number and the lengths of a flow's key and value. Each entry of a list has a
+        # `Struct` that extracts a fingerprint, the fingerprint of a known flow, and that flow's kind.
         self._layouts = defaultdict[tuple[int, int, int], list[tuple[Struct, tuple[bytes, ...], Kind]]](list)
 
     def of(self, key: FlowKey, value: FlowValue) -> Kind:
         """Return a flow's table, match fields and action types, from the cache if possible."""
         candidates = self._layouts[key[0], len(key), len(value)]
         data = key + value
-        for layout, signature, flow_kind in candidates:
-            if layout.unpack(data) == signature:
+        for layout, fingerprint, flow_kind in candidates:
+            if layout.unpack(data) == fingerprint:
                 return flow_kind
         flow_kind = kind(key, value)
         if len(candidates) < MAX_CACHED_LAYOUTS:
@@ -138,20 +152,22 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     """
     # In a format, 's' keeps bytes and 'x' skips them. Keep the table, and skip the priority.
     formats = ["1s2x"]
-    start = 3
+    start = _MATCH_START
     while start + 4 <= len(key):
+        # Keep each field's 4-byte header, which ends with the value's length. Keep only ct_state's value.
         size = min(4 + key[start + 3], len(key) - start)
         formats.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")
         start += size
+    # Skip the rest of the key, and the cookie, timeouts and flags.
     formats.append(f"{len(key) - start + HEAD}x")
     for instruction in _split_items(value[HEAD:]):
-        if instruction[:2] == APPLY_ACTIONS:
+        if instruction[_TYPE] == APPLY_ACTIONS:
             formats.append("8s")
-            for action in _split_items(instruction[8:]):
+            for action in _split_items(instruction[_ACTION_LIST]):
                 significant = _significant_length(action)
                 formats.append(f"{significant}s{len(action) - significant}x")
-        elif instruction[:2] == METER:
-            formats.append("4s4x")
+        elif instruction[_TYPE] == METER:
+            formats.append("4s4x")  # Skip the meter ID.
         else:
             formats.append(f"{len(instruction)}s")
     return Struct("".join(formats))
@@ -160,22 +176,22 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
 def _split_items(data: bytes) -> Iterator[bytes]:
     """Split a list of encoded instructions or actions. Each item begins with its type and its length."""
     while data:
-        length = max(8, int.from_bytes(data[2:4], "big"))
+        length = max(8, int.from_bytes(data[_LENGTH], "big"))
         yield data[:length]
         data = data[length:]
 
 
 def remove_meter(value: FlowValue) -> FlowValue:
     """Return a flow without its meter instruction. A bridge refuses a flow whose meter does not exist."""
-    instructions = (instruction for instruction in _split_items(value[HEAD:]) if instruction[:2] != METER)
+    instructions = (instruction for instruction in _split_items(value[HEAD:]) if instruction[_TYPE] != METER)
     return value[:HEAD] + b"".join(instructions)
 
 
 def split_by_action(value: FlowValue) -> Iterator[tuple[bytes, FlowValue]]:
     """Yield each action of a flow, together with a copy of the flow that has only that action."""
     for instruction in _split_items(value[HEAD:]):
-        if instruction[:2] != APPLY_ACTIONS:
+        if instruction[_TYPE] != APPLY_ACTIONS:
             continue
-        for action in _split_items(instruction[8:]):
+        for action in _split_items(instruction[_ACTION_LIST]):
             length = (8 + len(action)).to_bytes(2, "big")
             yield action, value[:HEAD] + APPLY_ACTIONS + length + bytes(4) + action

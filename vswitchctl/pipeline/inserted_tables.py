@@ -26,11 +26,16 @@ _APPLY_ACTIONS = 4
 _EXPERIMENTER = 0xFFFF
 
 
+# The experimenter ID and the subtype of the Nicira actions that can contain a table number.
 _RESUBMIT = (NICIRA, 14)
 _CT = (NICIRA, 35)
 _CLONE = (NICIRA, 42)
 _TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
 """The byte offset of the table number in a resubmit or ct action (lib/ofp-actions.c of Open vSwitch)."""
+
+_TYPE_AND_LENGTH_BYTES = 4
+_APPLY_ACTIONS_HEADER_BYTES = 8
+_CLONE_HEADER_BYTES = 16
 
 AppFlows = Mapping[Hashable, FlowTable]
 """The OpenFlow flows of one plugin, divided into named groups that are cached separately."""
@@ -42,15 +47,15 @@ class TableLinker:
     def __init__(self, apps: Sequence[App]) -> None:
         inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
-        self._inputs: tuple[list[Table], Owner] | None = None
+        self._cache_inputs: tuple[list[Table], Owner] | None = None
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
         """A cache of each plugin's original and rewritten flows, used to avoid rewriting them again."""
 
     def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
         """Return the bridge's flows, rewritten so that packets visit the tables that plugins add."""
         tables = [table for table, app in self._app_names.items() if _has_flows(flows.apps[app], table)]
-        if self._inputs != (tables, bridge):
-            self._inputs = (tables, bridge)
+        if self._cache_inputs != (tables, bridge):
+            self._cache_inputs = (tables, bridge)
             self._previous = {}
         if not tables:
             return flows
@@ -82,6 +87,7 @@ def _has_flows(parts: AppFlows, table: Table) -> bool:
 
 def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
     redirected = {key: _redirect_flow(table_id(key), value, tables) for key, value in part.items()}
+    # Return the original object if nothing changed, so that no second copy is kept.
     return part if redirected == part else redirected
 
 
@@ -103,17 +109,17 @@ def _find_jumps(value: FlowValue) -> Iterator[int]:
     """Yield the byte offset of the target table number in each goto_table, resubmit and ct of a flow."""
     for kind, start, end in _split(value, HEAD, len(value)):
         if kind == _GOTO_TABLE:
-            yield start + 4
+            yield start + _TYPE_AND_LENGTH_BYTES
         elif kind == _APPLY_ACTIONS:
-            yield from _find_action_jumps(value, start + 8, end)
+            yield from _find_action_jumps(value, start + _APPLY_ACTIONS_HEADER_BYTES, end)
 
 
 def _find_action_jumps(value: FlowValue, list_start: int, list_end: int) -> Iterator[int]:
     for kind, start, end in _split(value, list_start, list_end):
         if kind == _EXPERIMENTER:
-            extension = unpack_from(">IH", value, start + 4)
+            extension = unpack_from(">IH", value, start + _TYPE_AND_LENGTH_BYTES)
             if extension == _CLONE:
-                yield from _find_action_jumps(value, start + 16, end)
+                yield from _find_action_jumps(value, start + _CLONE_HEADER_BYTES, end)
             elif extension in _TABLE_OFFSETS:
                 yield start + _TABLE_OFFSETS[extension]
 

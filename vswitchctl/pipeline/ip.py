@@ -29,6 +29,8 @@ __all__ = [
 ]
 
 ETHERNET = 14
+"""The length of an Ethernet header in bytes. Its last two bytes are the Ethertype."""
+
 IPV4 = 0x0800
 IPV6 = 0x86DD
 ARP = 0x0806
@@ -45,6 +47,13 @@ Their length field counts units of 8 bytes, and excludes the first unit (RFC 820
 """
 _FRAGMENT = 44
 _MAX_EXTENSIONS = 8
+
+_MIN_IPV4_HEADER_BYTES = 20
+_IPV6_HEADER_BYTES = 40
+
+# The bits of the 16-bit fragment field that hold the fragment's offset.
+_IPV4_FRAGMENT_OFFSET = 0x1FFF
+_IPV6_FRAGMENT_OFFSET = 0xFFF8
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +93,14 @@ def read_ip(frame: bytes) -> IpPacket | None:
 
 
 def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
-    if len(ip) < 20 or ip[0] >> 4 != 4:
+    # The first byte holds the version, and the header's length in 32-bit words (RFC 791 section 3.1).
+    if len(ip) < _MIN_IPV4_HEADER_BYTES or (ip[0] >> 4) != 4:
         return None
-    header_length = (ip[0] & 15) * 4
-    total, fragment = unpack_from(">H2xH", ip, 2)
-    if not 20 <= header_length <= min(total, len(ip)):
+    header_length = (ip[0] & 0x0F) * 4
+    total_length, fragment = unpack_from(">H2xH", ip, 2)
+    if not _MIN_IPV4_HEADER_BYTES <= header_length <= min(total_length, len(ip)):
         return None
-    packet = ip[:total]
+    packet = ip[:total_length]
     return IpPacket(
         version=4,
         src_mac=src_mac,
@@ -100,16 +110,16 @@ def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
         protocol=ip[9],
         whole=packet,
         payload=packet[header_length:],
-        length=total - header_length,
-        first=not fragment & 0x1FFF,
+        length=total_length - header_length,
+        first=(fragment & _IPV4_FRAGMENT_OFFSET) == 0,
     )
 
 
 def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
-    if len(ip) < 40 or ip[0] >> 4 != 6:
+    if len(ip) < _IPV6_HEADER_BYTES or (ip[0] >> 4) != 6:
         return None
     (length,) = unpack_from(">H", ip, 4)
-    packet = ip[: 40 + length]
+    packet = ip[: _IPV6_HEADER_BYTES + length]
     upper = _find_upper_layer(packet)
     if upper is None:
         return None
@@ -123,7 +133,7 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
         protocol=protocol,
         whole=packet,
         payload=packet[offset:],
-        length=40 + length - offset,
+        length=_IPV6_HEADER_BYTES + length - offset,
         first=first,
     )
 
@@ -134,8 +144,8 @@ def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
     `first` is true for an unfragmented packet and for a first fragment. Return None if the extension headers
     are truncated or too numerous.
     """
-    protocol = whole[6]
-    offset = 40
+    protocol = whole[6]  # The field Next Header, which is also the first byte of each extension header.
+    offset = _IPV6_HEADER_BYTES
     first = True
     for _ in range(_MAX_EXTENSIONS):
         if protocol not in _EXTENSIONS and protocol != _FRAGMENT:
@@ -143,7 +153,8 @@ def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
         if offset + 8 > len(whole):
             return None
         if protocol == _FRAGMENT:
-            first = not unpack_from(">H", whole, offset + 2)[0] & 0xFFF8
+            (fragment,) = unpack_from(">H", whole, offset + 2)
+            first = (fragment & _IPV6_FRAGMENT_OFFSET) == 0
             protocol = whole[offset]
             offset += 8
             if not first:
@@ -165,11 +176,11 @@ def frame_words(frame: bytes) -> str:
     if not packet.first:
         return f"{name} {src} > {dst} (non-first fragment)"
     if packet.protocol in _PROTOCOLS_WITH_PORTS and len(packet.payload) >= 4:
-        ports = unpack_from(">HH", packet.payload)
+        src_port, dst_port = unpack_from(">HH", packet.payload)
         if packet.version == 6:
             src = f"[{src}]"
             dst = f"[{dst}]"
-        return f"{name} {src}:{ports[0]} > {dst}:{ports[1]}"
+        return f"{name} {src}:{src_port} > {dst}:{dst_port}"
     if packet.protocol in (ICMP, ICMPV6) and len(packet.payload) >= 2:
         return f"{name} type {packet.payload[0]} code {packet.payload[1]} {src} > {dst}"
     return f"{name} {src} > {dst}"

@@ -14,6 +14,9 @@ from vswitchctl.errors import InternalError
 __all__ = ["Column", "Layout", "Number", "Part", "Term", "Var", "joined", "number", "packed", "picker"]
 
 Column = Sequence[int]
+"""The values of one template variable, for each flow of a batch."""
+
+_ALL_BITS = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +36,7 @@ class Term(NamedTuple):
     var: str
     left: int = 0
     right: int = 0
-    mask: int = -1
+    mask: int = _ALL_BITS
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +62,11 @@ def number(size: int, value: int | Var, *, shift: int = 0, limit: int, base: int
     `limit` is the mask of allowed bits. Raises InternalError if a constant has a bit outside that mask.
     """
     if isinstance(value, Var):
-        return (Number(size, base, (Term(value.name, shift),), ((value.name, limit),)),)
+        term = Term(value.name, left=shift)
+        return (Number(size, base, terms=(term,), limit=((value.name, limit),)),)
     if value & ~limit:
         raise InternalError(f"value {value:#x} does not fit into the bit mask {limit:#x}")
-    return ((base | value << shift).to_bytes(size, "big"),)
+    return ((base | (value << shift)).to_bytes(size, "big"),)
 
 
 def joined(parts: Iterable[Part]) -> list[Part]:
@@ -95,19 +99,19 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
         base = part.base
         terms = part.terms
         if size == 6:
-            head = literal[-2:]
+            preceding_bytes = literal[-2:]
             literal = literal[:-2]
             size = 8
-            base |= int.from_bytes(head, "big") << 48
+            base |= int.from_bytes(preceding_bytes, "big") << 48
         if literal:
             yield literal
         literal = b""
         if size == 16:
             half_mask = (1 << 64) - 1
-            high = tuple(Term(term.var, left=0, right=64 - term.left, mask=half_mask) for term in terms)
-            low = tuple(Term(term.var, left=term.left, right=0, mask=half_mask) for term in terms)
-            yield Number(8, base >> 64, high, part.limit)
-            yield Number(8, base & half_mask, low, part.limit)
+            high_terms = tuple(Term(term.var, left=0, right=64 - term.left, mask=half_mask) for term in terms)
+            low_terms = tuple(Term(term.var, left=term.left, right=0, mask=half_mask) for term in terms)
+            yield Number(8, base >> 64, high_terms, part.limit)
+            yield Number(8, base & half_mask, low_terms, part.limit)
         else:
             yield Number(size, base, terms, part.limit)
     if literal:
@@ -140,6 +144,7 @@ class Layout:
         # When a flow is encoded, its variables, computed values and constants are put in one tuple.
         # For speed, work out in advance which tuple element each argument of `Struct.pack` uses.
         numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
+        # Numbers with the same formula are computed only once.
         derived = {(item.base, item.terms): item for item in numbers}
         self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
         self._constants: tuple[Any, ...] = tuple(
@@ -184,18 +189,19 @@ def _is_plain_variable(item: Number) -> bool:
     if item.base or len(item.terms) != 1:
         return False
     _, left, right, mask = item.terms[0]
-    return left == 0 and right == 0 and mask == -1
+    return left == 0 and right == 0 and mask == _ALL_BITS
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
     """Return a function that computes an integer in a flow from the template's variable values."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
+    # For speed, the common case of a single variable gets a function without a loop.
     if len(terms) == 1 and item.terms[0].right >= 0:
         variable_index, left, right, mask = terms[0]
-        if (right, mask) == (0, -1):
-            return lambda values: base | values[variable_index] << left
-        return lambda values: base | (values[variable_index] >> right << left) & mask
+        if right == 0 and mask == _ALL_BITS:
+            return lambda values: base | (values[variable_index] << left)
+        return lambda values: base | (((values[variable_index] >> right) << left) & mask)
 
     def value(values: Sequence[int]) -> int:
         result = base
@@ -212,6 +218,7 @@ def _shift_and_mask(value: int, left: int, right: int, mask: int) -> int:
 
 
 def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]], Column]:
+    """Return a function that computes the same integer as `_build_row_function` for a batch of flows."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if _is_plain_variable(item):
@@ -219,8 +226,8 @@ def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Seq
 
     def values(columns: Sequence[Column]) -> Column:
         (position, left, right, mask), *other_terms = terms
-        if (right, mask) == (0, -1):
-            result = [base | value << left for value in columns[position]]
+        if right == 0 and mask == _ALL_BITS:
+            result = [base | (value << left) for value in columns[position]]
         else:
             result = [base | _shift_and_mask(value, left, right, mask) for value in columns[position]]
         for position, left, right, mask in other_terms:

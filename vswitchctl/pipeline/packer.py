@@ -30,22 +30,26 @@ def generate_packer(
     # Name the local variables of the generated function. Equal halves and constants share a name.
     half_names = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
     struct, items = packed([part for half in half_names for part in half])
-    values = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
-    constants = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
-    texts = [constants[item] if isinstance(item, bytes) else _number_source(item, values) for item in items]
-    # A text with a space is a calculation, which gets a name so that it runs only once.
-    numbers = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
+    value_names = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
+    constant_names = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
+    texts = [
+        constant_names[item] if isinstance(item, bytes) else _number_source(item, value_names)
+        for item in items
+    ]
+    # Each text is the source of one argument of `pack`. Only a calculation, such as '(value0 << 16)', has
+    # spaces. It gets a variable, so that it runs only once.
+    calculation_names = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
 
-    is_too_large = " or ".join(f"{values[name]} & {bits}" for name, bits in limits if bits) or "False"
-    calculations = "; ".join(f"{name} = {text}" for text, name in numbers.items())
-    pack_arguments = ", ".join(numbers.get(text, text) for text in texts)
+    is_too_large = " or ".join(f"{value_names[name]} & {bits}" for name, bits in limits if bits) or "False"
+    calculations = "; ".join(f"{name} = {text}" for text, name in calculation_names.items())
+    pack_arguments = ", ".join(calculation_names.get(text, text) for text in texts)
     names = [half_names[half] for half in halves]
     flows = [_tuple_source(pair) for pair in zip(names[::2], names[1::2], strict=True)]
     source = f"""
 def of(*row):
-    if len(row) != {len(values)}:
+    if len(row) != {len(value_names)}:
         refuse(row)
-    {_tuple_source(values.values())} = row
+    {_tuple_source(value_names.values())} = row
     if {is_too_large}:
         refuse(row)
     {calculations}
@@ -53,7 +57,7 @@ def of(*row):
     return iter({_tuple_source(flows)})
 """
     splitter = Struct("".join(f"{size(half)}s" for half in half_names))
-    scope: dict[str, Any] = {name: item for item, name in constants.items()}
+    scope: dict[str, Any] = {name: item for item, name in constant_names.items()}
     scope |= {"pack": struct.pack, "unpack": splitter.unpack, "refuse": refuse}
     # The generated source is safe to execute, because only numbers and generated names are inserted.
     exec(source, scope)  # noqa: S102
@@ -65,17 +69,17 @@ def _tuple_source(texts: Iterable[str]) -> str:
     return f"({elements})"
 
 
-def _number_source(number: Number, values: dict[str, str]) -> str:
+def _number_source(number: Number, value_names: dict[str, str]) -> str:
     terms = [str(number.base)] if number.base else []
     for name, left, right, mask in number.terms:
-        text = values[name]
+        text = value_names[name]
         if right > 0:
             text = f"({text} >> {right})"
         elif right < 0:
             text = f"({text} << {-right})"
         if left:
             text = f"({text} << {left})"
-        if mask != -1:
+        if mask != -1:  # The mask -1 keeps all bits.
             text = f"({text} & {mask})"
         terms.append(text)
     return " | ".join(terms)

@@ -184,13 +184,14 @@ def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
     The first action saves `opcode` and the table number in a register for the daemon. The second action
     resubmits the packet to the `punt` table, which applies the rate limit.
     """
-    return [load(PUNT_REASON, table.id << 8 | opcode), resubmit(PUNT)]
+    return [load(PUNT_REASON, (table.id << 8) | opcode), resubmit(PUNT)]
 
 
 def send_in_share(tenant: str = "", meter: int = 0) -> Action:
     """Return the action that sends a tenant's packets to the daemon, rate-limited by `meter`.
 
-    Each packet-in carries a hash of the tenant's name, so that the daemon can identify the tenant.
+    Each packet-in carries a hash of the tenant's name, so that the daemon can identify the tenant. That hash
+    is called the share, because it selects the tenant's share of the packet-in rate.
     """
     share = blake2b(tenant.encode(), digest_size=6).digest() if tenant else b""
     return controller(SHARED + share, meter)

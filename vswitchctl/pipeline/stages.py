@@ -30,5 +30,6 @@ class Stage(Enum):
         self.free_ids = tuple(free_ids)
 
 
+# The stages are visited from last to first, so that a nearer stage overwrites the entry of a later one.
 STAGE_AHEAD = {table_id: stage for stage in reversed(Stage) for table_id in range(stage.entry_id)}
 """A mapping from each OpenFlow table number to the first pipeline stage after that table."""

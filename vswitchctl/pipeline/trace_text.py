@@ -151,7 +151,8 @@ class _BridgeState:
     """The state of the parser while it reads one bridge's section of `ofproto/trace` output.
 
     Sections are nested if the packet crosses a patch port. `step` is the index of the last matched flow.
-    `bodies` records which flow owns the actions at each indentation level.
+    `awaits_first_action` is true until that flow's first action has been read. `step_by_indent` records which
+    flow owns the actions at each indentation level.
     """
 
     bridge: str
@@ -159,45 +160,50 @@ class _BridgeState:
     vid: int | None
     vni: int = 0
     step: int = -1
-    fresh: bool = False
-    bodies: dict[int, int] = field(default_factory=dict)
+    awaits_first_action: bool = False
+    step_by_indent: dict[int, int] = field(default_factory=dict)
 
 
 @dataclass
 class _TraceParser:
+    """Reads a trace line by line. `actions` has the actions of each step, and `levels` the nested bridges."""
+
     in_port: int
     steps: list[TraceStep] = field(default_factory=list)
     actions: list[list[str]] = field(default_factory=list)
     outputs: list[Output] = field(default_factory=list)
     forks: list[tuple[str, int, int]] = field(default_factory=list)
+    """The bridge, the table and the step of each `Fork`. Its packet appears later in the trace."""
     levels: list[_BridgeState] = field(default_factory=list)
     open_length_check: tuple[int, int] | None = None
     """The indentation and the maximum length of the length check whose outcomes are being read."""
     is_oversized: bool = False
     measured: LengthCheck | None = None
-    punt_column: int | None = None
+    # These are the indentations at which the skipped lines of a side table or a mirror table began, if any.
+    side_table_column: int | None = None
     mirror_column: int | None = None
 
-    def line(self, line: str) -> None:
+    def read_line(self, line: str) -> None:
         text = line.strip()
         indent = len(line) - len(line.lstrip())
-        if self._is_in_oversized_branch(line, text, indent) or self._is_in_punt_table(line, indent):
+        if self._is_in_oversized_branch(line, text, indent) or self._is_in_side_table(line, indent):
             return
         bridge = _BRIDGE.match(line)
         if bridge:
-            self._enter(len(bridge[1]), bridge[2])
-        elif self.levels and text.strip("-"):
-            self._leave(indent)
+            self._enter_bridge(len(bridge[1]), bridge[2])
+        elif self.levels and text.strip("-"):  # Skip empty lines and the underline of a bridge's name.
+            self._leave_bridges(indent)
             rule = _RULE.match(line)
             if self._is_mirrored_copy(rule, indent):
                 return
             if rule:
-                self._rule(rule)
+                self._read_rule(rule)
             elif text.startswith(">>"):
+                # A line with ">>" is a warning. This one cancels the output that precedes it.
                 if "skipping output" in text and self.outputs:
                     self.outputs.pop()
             else:
-                self._action(text, indent)
+                self._read_action(text, indent)
 
     def _is_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> bool:
         """Check whether a trace line is about a copy for a declared sensor, and not about the packet itself.
@@ -209,17 +215,18 @@ class _TraceParser:
         if _is_foreign_rule(rule):
             self.mirror_column = None
         elif column is None or indent < column or (indent == column and not rule):
-            self.mirror_column = indent if rule and int(rule["table"]) in _MIRROR_TABLE_IDS else None
+            # The line is outside any earlier copy, but it may begin a new one.
+            self.mirror_column = indent if _is_lookup_in(rule, _MIRROR_TABLE_IDS) else None
         return self.mirror_column is not None
 
-    def _is_in_punt_table(self, line: str, indent: int) -> bool:
+    def _is_in_side_table(self, line: str, indent: int) -> bool:
         """Check whether a trace line is from a table such as `punt`, which does not forward the packet."""
         rule = _RULE.match(line)
         if _is_foreign_rule(rule):
-            self.punt_column = None
-        elif self.punt_column is None or indent <= self.punt_column:
-            self.punt_column = indent if rule and int(rule["table"]) in _SIDE_TABLES else None
-        return self.punt_column is not None
+            self.side_table_column = None
+        elif self.side_table_column is None or indent <= self.side_table_column:
+            self.side_table_column = indent if _is_lookup_in(rule, _SIDE_TABLES) else None
+        return self.side_table_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
         """Check whether a line of `ofproto/trace` output applies only to an oversized packet.
@@ -243,20 +250,20 @@ class _TraceParser:
                     self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule["table"]))
         return self.is_oversized
 
-    def _leave(self, indent: int) -> None:
+    def _leave_bridges(self, indent: int) -> None:
         """Pop nested bridges off the parser's stack when the trace returns to a lower indentation."""
         while len(self.levels) > 1 and indent <= self.levels[-1].indent:
             self.levels.pop()
 
-    def _enter(self, indent: int, bridge: str) -> None:
-        self._leave(indent)
+    def _enter_bridge(self, indent: int, bridge: str) -> None:
+        self._leave_bridges(indent)
         vid = self.levels[-1].vid if self.levels else None
         self.levels.append(_BridgeState(bridge, indent, vid))
 
-    def _rule(self, rule: re.Match[str]) -> None:
+    def _read_rule(self, rule: re.Match[str]) -> None:
         level = self.levels[-1]
         level.step = len(self.steps)
-        level.fresh = True
+        level.awaits_first_action = True
         self.steps.append(
             TraceStep(
                 bridge=level.bridge,
@@ -269,16 +276,16 @@ class _TraceParser:
         )
         self.actions.append([])
 
-    def _action(self, text: str, indent: int) -> None:
+    def _read_action(self, text: str, indent: int) -> None:
         level = self.levels[-1]
         # Lines that start with "->" have one extra space of indentation, so subtract it.
         is_remark = text.startswith("->")
         if is_remark:
             indent -= 1
-        if level.fresh:
-            level.bodies[indent] = level.step
-            level.fresh = False
-        step = level.bodies.get(indent, level.step)
+        if level.awaits_first_action:
+            level.step_by_indent[indent] = level.step
+            level.awaits_first_action = False
+        step = level.step_by_indent.get(indent, level.step)
         fork = _FORK.search(text)
         if fork:
             self.forks.append((level.bridge, int(fork[1]), step))
@@ -302,8 +309,12 @@ class _TraceParser:
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
+def _is_lookup_in(rule: re.Match[str] | None, table_ids: frozenset[int]) -> bool:
+    return rule is not None and int(rule["table"]) in table_ids
+
+
 def _is_foreign_rule(rule: re.Match[str] | None) -> bool:
-    """Check whether a line shows a foreign flow, which could send a copy anywhere and is never skipped."""
+    """Check whether a line shows another program's flow. It could send a copy anywhere, so it is kept."""
     if rule is None or rule["miss"]:
         return False
     return not is_ours(int(rule["cookie"] or "0", 16))
@@ -315,21 +326,22 @@ def parse_trace(text: str) -> Traced:
     The result records where the packet resumes after conntrack, but not the steps that follow. Raises
     ValueError if the text is not a trace.
     """
-    first, *rest = _SECTION.split(f"\n{text}")
-    flow = _text_after("Flow: ", first)
+    # The headings and the contents of the later sections alternate in `rest`.
+    first_section, *rest = _SECTION.split(f"\n{text}")
+    flow = _text_after("Flow: ", first_section)
     if flow is None:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
     port = re.search(r"in_port=(\d+)", flow)
     reader = _TraceParser(int(port[1]) if port else 0)
-    lookups, _, _ = first.partition("\nFinal flow:")
+    lookups, _, _ = first_section.partition("\nFinal flow:")
     for line in lookups.split("\n"):
-        reader.line(line)
-    final = _text_after("Final flow: ", first) or "unchanged"
+        reader.read_line(line)
+    final = _text_after("Final flow: ", first_section) or "unchanged"
     # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
     branches = [
         _text_after("Flow: ", branch) or flow
-        for head, branch in zip(rest[::2], rest[1::2], strict=False)
-        if "recirc" in head
+        for heading, branch in zip(rest[::2], rest[1::2], strict=False)
+        if "recirc" in heading
     ]
     forks = [
         Fork(bridge, table, branch, step)
@@ -339,8 +351,8 @@ def parse_trace(text: str) -> Traced:
         step._replace(actions=tuple(actions))
         for step, actions in zip(reader.steps, reader.actions, strict=True)
     ]
-    datapath_actions = _text_after("Datapath actions: ", first) or ""
-    mirror = _MIRROR.search(first)
+    datapath_actions = _text_after("Datapath actions: ", first_section) or ""
+    mirror = _MIRROR.search(first_section)
     return Traced(
         flow=flow,
         final=flow if final == "unchanged" else final,
@@ -417,5 +429,6 @@ def flow_text(fields: dict[str, str]) -> str:
 
     Protocol keywords come first, because they are prerequisites of the other fields.
     """
-    words = sorted(fields.items(), key=lambda item: bool(item[1]))
-    return ",".join(f"{name}={value}" if value else name for name, value in words)
+    keywords = [name for name, value in fields.items() if not value]
+    assignments = [f"{name}={value}" for name, value in fields.items() if value]
+    return ",".join([*keywords, *assignments])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, cookie, table_id
-from vswitchctl.pipeline.actions import load
+from vswitchctl.pipeline.actions import encoded, load
 from vswitchctl.pipeline.cookies import BLOCKED_RULE, without_rule
 from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO, NAT_IN, NAT_OUT
@@ -15,7 +15,7 @@ ZoneUse = tuple[int, int]
 
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
-_LOAD_ZONE_PREFIX = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
+_LOAD_ZONE_PREFIX = encoded(load(ZONE, 0))[:-8]
 """The first bytes of an encoded `load` action that sets the conntrack zone register.
 
 The next 8 bytes are the zone number. See NXAST_REG_LOAD in ovs-actions(7).
@@ -59,7 +59,9 @@ def block_zones(flows: FlowTable, uses: Collection[ZoneUse]) -> FlowTable:
     for key, value in select_zone_flows(flows).items():
         use = zone_use(key, value)
         if use is not None and use in uses:
-            _, user = use
-            marked_cookie = (user | BLOCKED_RULE).to_bytes(8, "big")
-            blocked[key] = marked_cookie + value[8:_INSTRUCTIONS_OFFSET]
+            _, owner_cookie = use
+            marked_cookie = (owner_cookie | BLOCKED_RULE).to_bytes(8, "big")
+            timeouts_and_flags = value[len(marked_cookie) : _INSTRUCTIONS_OFFSET]
+            # A flow without instructions drops its packets.
+            blocked[key] = marked_cookie + timeouts_and_flags
     return {**flows, **blocked}
