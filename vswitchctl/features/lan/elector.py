@@ -103,7 +103,7 @@ def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]
 
 def apply_reach(seat: Seat, state: UplinkElection, reach: Reach, older: Collection[str]) -> UplinkElection:
     """Return the state of an uplink after probes. `older` lists the hosts that run release 0.9.0."""
-    # Where even the next hop is silent, the fault is probably here, so the peers keep their places.
+    # If the next hop is silent too, the fault is probably on this host, so the peers keep their places.
     unreached = {(network, peer) for network, peer in reach.missing if network not in reach.isolated}
     deaf = {
         peer

@@ -119,7 +119,7 @@ class PeerProber(Worker, Watcher):
         return {name: replies[path.key] for name, path in paths.items() if path.key in replies}
 
     def _without_next_hop(self, seat: Seat, networks: Collection[str], snapshot: Snapshot) -> frozenset[str]:
-        """Return those of the networks that have next hops behind the uplink, none of which replies."""
+        """Return the networks in which the uplink has next hops, but none of them replies."""
         probes = [
             probe
             for probe in snapshot.last_pass.desired.next_hop_probes

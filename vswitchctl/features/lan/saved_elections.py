@@ -27,7 +27,7 @@ class _Saved(BaseModel):
 
 
 def _identify_boot() -> str:
-    """Return a text that changes when the machine, or the container that acts as the host, starts anew."""
+    """Return a text that changes at each boot of the machine, or of the container that is the host."""
     boot = ""
     with suppress(OSError):
         boot += Path("/proc/sys/kernel/random/boot_id").read_text().strip()

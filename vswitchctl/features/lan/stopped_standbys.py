@@ -13,7 +13,7 @@ from typing import Final
 
 from vswitchctl.features.lan.election import Candidate, Contest, rank_candidates
 from vswitchctl.features.lan.seats import SeatKey, list_seats
-from vswitchctl.model.state.gateways import UplinkElection
+from vswitchctl.model.state.gateways import Standing, UplinkElection
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Fact
@@ -56,6 +56,10 @@ class StoppedStandbys(Worker, Watcher):
             heard = seat.heard(snapshot)
             pairs = set()
             for network, contest in seat.contests.items():
+                # The silent daemon may belong to the active host, which a host that has stepped back must
+                # not displace.
+                if state.standing is not Standing.READY and not seat.is_active(network, snapshot):
+                    continue
                 known = self._active.get((seat.key, network))
                 found = list(find_stopped_standbys(contest, state, heard, answers, known))
                 pairs |= {(network, peer.uplink) for peer in found}

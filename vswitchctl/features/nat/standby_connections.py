@@ -1,7 +1,7 @@
 """Copy NAT connections between gateway hosts, so that the connections survive a failover.
 
 The first standby host copies the active host's conntrack entries every few seconds while there are any, and
-so does a host that waits to take its gateway back. After a takeover, the new active host goes on copying
+so does a host that waits to take its gateway back. After a takeover, the new active host keeps copying
 until the previous one has stopped translating.
 """
 
@@ -196,7 +196,7 @@ class NatStandby(Worker, Watcher):
         if predecessor in alive:
             self._copy_router(local, predecessor, is_active=True)
         elif predecessor is None and alive:
-            # This host has not seen another one translate, but the next in line may have done so unnoticed.
+            # The next standby host may have been active without this host noticing.
             if not self._copy_router(local, alive[0], is_active=True):
                 self._catch_up_ends[owner] = now + CATCH_UP_TIME
                 return RETRY_SECONDS
