@@ -153,7 +153,7 @@ FAULTS = (
         breaks=False,
         kind="gateway",
         host="hv2",
-        words=("has lost redundancy", "no heartbeats from host hv1"),
+        words=("both perform NAT", "no heartbeats from host hv1"),
         working_paths=(TO_OUTSIDE,),
     ),
 )

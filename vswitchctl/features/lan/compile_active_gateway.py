@@ -57,7 +57,7 @@ def bridge_gateways(
         state = election.of(contest.own.uplink)
         heard = received.get((bridge, gateway.ofport), frozenset())
         is_elected = rank_candidates(contest, state, heard)[0] == contest.own
-        answers = contest.network in election.active if state.is_pinned else is_elected
+        answers = contest.network in state.active if state.is_pinned else is_elected
         return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
 
     return {

@@ -14,6 +14,7 @@ from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats
 from vswitchctl.features.lan.stopped_standbys import STOPPED_STANDBYS
 from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
@@ -120,6 +121,18 @@ def apply_reach(seat: Seat, state: UplinkElection, reach: Reach, older: Collecti
     )
 
 
+def _active_networks(seat: Seat, snapshot: Snapshot) -> frozenset[str]:
+    """Return the networks whose gateway runs on an uplink. They cannot change while it is pinned."""
+    state = seat.state(snapshot)
+    if seat.is_unplugged(snapshot):
+        return frozenset()
+    if state.is_pinned:
+        return state.active.intersection(seat.contests)
+    answered = snapshot.last_pass.desired.answered
+    entities = {gateway.owner.entity for gateway in answered if gateway.bridge == seat.uplink.port.bridge}
+    return frozenset(network for network in seat.contests if Section.NETWORKS.id(network) in entities)
+
+
 class Elector(Worker, Watcher):
     """A thread-safe worker that publishes `ELECTIONS`, and saves them for the next daemon."""
 
@@ -169,35 +182,18 @@ class Elector(Worker, Watcher):
             was_mixed = snapshot.fact(ELECTIONS).get(name, Election()).has_older_peers
             self._upgrades[name] = _Hold(UPGRADE_TIME, is_on=was_mixed and self._is_first_update)
         uplinks = {}
-        active = set[str]()
         for seat in seats:
-            own = set[str]()
-            if not seat.is_unplugged(snapshot):
-                own = self._active_networks(seat, snapshot)
-            active |= own
             state = seat.state(snapshot)
             reach = snapshot.fact(REACH).get(seat.key)
             if reach is not None:
                 state = apply_reach(seat, state, reach, older)
-            state = replace(state, stopped=snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset()))
-            uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now, is_active=bool(own))
-        return Election(uplinks, frozenset(active), self._upgrades[name].update(bool(older), now))
-
-    def _active_networks(self, seat: Seat, snapshot: Snapshot) -> set[str]:
-        """Return the networks whose gateway runs on this uplink. They cannot change while it is pinned."""
-        if seat.state(snapshot).is_pinned:
-            return seat.contests.keys() & snapshot.fact(ELECTIONS)[seat.uplink.topology].active
-        return {network for network in seat.contests if seat.is_active(network, snapshot)}
+            stopped = snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset())
+            state = replace(state, stopped=stopped, active=_active_networks(seat, snapshot))
+            uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now)
+        return Election(uplinks, self._upgrades[name].update(bool(older), now))
 
     def _advance(
-        self,
-        seat: Seat,
-        state: UplinkElection,
-        stored: Stored,
-        snapshot: Snapshot,
-        now: float,
-        *,
-        is_active: bool,
+        self, seat: Seat, state: UplinkElection, stored: Stored, snapshot: Snapshot, now: float
     ) -> UplinkElection:
         timers = self._timers.setdefault(seat.key, UplinkTimers(state))
         ovs = snapshot.last_pass.ovs
@@ -215,7 +211,7 @@ class Elector(Worker, Watcher):
             now,
             cannot_listen=is_unplugged or is_starting,
             steps_back=standing > state.standing,
-            is_active=is_active,
+            is_active=bool(state.active),
         )
         return replace(state, standing=standing, is_pinned=is_pinned)
 

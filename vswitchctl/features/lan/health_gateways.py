@@ -97,10 +97,11 @@ class GatewayObserver:
 
 def _with_seat(gateway: Gateway, seat: Seat) -> Gateway:
     """Return the gateway with the uplinks that are in use, which differ after an uplink has failed."""
-    own = seat.contests[gateway.network].own
+    contest = seat.contests[gateway.network]
+    own = contest.own
     if own == gateway.own:
         return gateway
-    return gateway._replace(own=own, peers=tuple(seat.peers(gateway.network)))
+    return gateway._replace(own=own, peers=tuple(peer for peer in contest.order if peer != own))
 
 
 def _silent_peers(gateway: Gateway, heard: Collection[int]) -> list[Candidate]:
@@ -134,7 +135,8 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     is_active = seat.is_active(network, snapshot)
     view = partial(_view(topology, gateway), health=Health.DOWN)
     lacks_vlan = network in reach.isolated and any(name == network for name, _ in reach.missing)
-    if seat.is_unplugged(snapshot) or lacks_vlan:
+    has_other_uplink = any(peer.host == own.host for peer in gateway.peers)
+    if (seat.is_unplugged(snapshot) or lacks_vlan) and not has_other_uplink:
         return view(
             reason=f"host {own.host} cannot run gateway {gateway.address}, because its uplink does not reach "
             f"network {network}",

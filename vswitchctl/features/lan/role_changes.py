@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.election import describe_handicap
-from vswitchctl.features.lan.seats import Seat, seats_by_network
+from vswitchctl.features.lan.seats import Seat, list_seats
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.events import EventKind, NewEvent
@@ -48,10 +48,14 @@ class RoleChanges(Watcher):
             }
             if active == self._active:
                 return
-            seats = seats_by_network(self._loop.read_intent(), self._loop.host)
+            seats = {
+                (seat.uplink.port.bridge, network): seat
+                for seat in list_seats(self._loop.read_intent(), self._loop.host)
+                for network in seat.contests
+            }
             for owner, bridge in sorted(active ^ self._active):
                 network = Section.NETWORKS.name_of(owner.entity)
-                seat = seats.get((owner.topology, network))
+                seat = seats.get((bridge, network))
                 if (owner, bridge) in active:
                     kind = EventKind.GATEWAY_TAKEN
                     change = "now"

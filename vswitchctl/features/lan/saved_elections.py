@@ -81,6 +81,7 @@ def _after_boot(election: Election) -> Election:
             standing=max(state.standing, Standing.RETURNING),
             unreached=frozenset(),
             stopped=frozenset(),
+            active=frozenset(),
             is_pinned=True,
         )
-    return replace(election, uplinks=uplinks, active=frozenset())
+    return replace(election, uplinks=uplinks)

@@ -85,6 +85,6 @@ def find_stopped_standbys(
     """
     for candidate in rank_candidates(contest, state, heard):
         is_first = candidate == contest.order[0] and candidate.mark in heard
-        if candidate in (contest.own, active) or is_first or answers(candidate.host):
+        if candidate.host == contest.own.host or candidate == active or is_first or answers(candidate.host):
             return
         yield candidate

@@ -27,7 +27,8 @@ class UplinkElection:
       because the LAN does not carry the network between the two hosts.
     - `stopped` holds such a pair for each standby host that cannot take over, because its daemon is stopped.
     - `deaf` lists the uplinks of hosts with release 0.9.0 that receive no heartbeats, and so are active.
-    - `is_pinned` makes the uplink keep its present roles, whatever it hears.
+    - `active` lists the networks whose gateway runs on this uplink.
+    - `is_pinned` makes the uplink run exactly those gateways, whatever it hears.
     - `working` lists the outside networks that have ever worked through this uplink.
     """
 
@@ -36,6 +37,7 @@ class UplinkElection:
     unreached: frozenset[tuple[str, str]] = frozenset()
     stopped: frozenset[tuple[str, str]] = frozenset()
     deaf: frozenset[str] = frozenset()
+    active: frozenset[str] = frozenset()
     is_pinned: bool = False
     working: frozenset[str] = frozenset()
 
@@ -44,12 +46,10 @@ class UplinkElection:
 class Election:
     """The state of this host in the election of one topology's gateways.
 
-    - `active` lists the networks whose gateway this host runs.
-    - `has_older_peers` is true if another host may listen for heartbeats in only one network.
+    `has_older_peers` is true if another host may listen for heartbeats in only one network.
     """
 
     uplinks: Mapping[str, UplinkElection] = field(default_factory=dict)
-    active: frozenset[str] = frozenset()
     has_older_peers: bool = True
 
     def of(self, uplink: str) -> UplinkElection:
@@ -57,4 +57,6 @@ class Election:
         if uplink in self.uplinks:
             return self.uplinks[uplink]
         standings = [known.standing for known in self.uplinks.values()]
-        return UplinkElection(max(standings, default=Standing.READY), is_pinned=bool(self.uplinks))
+        active = frozenset[str]().union(*(known.active for known in self.uplinks.values()))
+        standing = max(standings, default=Standing.READY)
+        return UplinkElection(standing, active=active, is_pinned=bool(self.uplinks))

@@ -43,14 +43,15 @@ def test_a_host_in_maintenance_keeps_only_what_no_other_host_can_run() -> None:
 
 
 def test_a_restart_keeps_the_state_and_a_boot_begins_a_probation(tmp_path: Path) -> None:
-    state = UplinkElection(Standing.CUT_OFF, frozenset({"db"}), frozenset({("wan", "up2")}))
-    elections = {"site": Election({"up1": state}, frozenset({"db"}))}
+    state = UplinkElection(
+        Standing.CUT_OFF, frozenset({"db"}), frozenset({("wan", "up2")}), active=frozenset({"db"})
+    )
+    elections = {"site": Election({"up1": state})}
     ElectionFile(tmp_path).save(elections)
     assert restore_elections(tmp_path) == {ELECTIONS: elections}
     file = tmp_path / FILE_NAME
     file.write_text(json.dumps({**json.loads(file.read_text()), "boot": "an earlier one"}))
     booted = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
-    assert not booted.active
     assert booted.of("up1") == UplinkElection(Standing.RETURNING, frozenset({"db"}), is_pinned=True)
     ElectionFile(tmp_path).save({})
     assert not file.exists()
