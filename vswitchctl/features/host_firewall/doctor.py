@@ -16,8 +16,8 @@ def check_policy(_: RunningHost) -> Iterator[FindingView]:
             check="firewall",
             level="warning",
             found=(
-                f"the firewalld policy '{PROFILE}', which release 0.9.0 recommended, lets everyone reach all "
-                "networks in the zone 'trusted' through this host"
+                f"the firewalld policy '{PROFILE}', which release 0.9.0 recommended, lets any machine reach "
+                "all networks in the zone 'trusted' through this host"
             ),
             remedy=(
                 "delete the policy, which blocks floating IPs and routed prefixes until you add the rules "

@@ -1,4 +1,4 @@
-"""Keep this host's state in the elections of gateways: its standing, its heartbeats and whom it ignores."""
+"""Keep this host's state in the elections of gateways: its standing, heartbeats and ignored peers."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ class Election:
     has_older_peers: bool = True
 
     def of(self, uplink: str) -> UplinkElection:
-        """Return the state of an uplink. One that was just renamed has heard nobody yet, and is pinned."""
+        """Return the state of an uplink. One that was just renamed has heard no peer yet, and is pinned."""
         if uplink in self.uplinks:
             return self.uplinks[uplink]
         standings = [known.standing for known in self.uplinks.values()]
