@@ -244,6 +244,7 @@ class Reference:
         network = self.topology.endpoints()[end].network
         return (
             packet.arp
+            and _inside(packet.src, self.topology.networks[network].subnets)
             and any(network in router.networks for router in self.topology.routers.values())
             and any(
                 pair.ip is not None
