@@ -76,6 +76,7 @@ def test_only_a_router_with_an_ipv6_route_is_open(stack, tmp_path, next_hop):
         assert "does not forward packets from this source address" in " ".join(forged.split())
         view = stack.json("verify", "t")
         assert view["differences"] == []
+        assert any("undecided" in cell["why"] for cell in view["cells"]), "the next hop is outside"
         assert [path["incoming"] for path in view["outside"] if path["address"] == RED6] == [False, True]
         assert "All is well" in stack.cli("status")
         stack.cli("destroy", "t", "--yes")

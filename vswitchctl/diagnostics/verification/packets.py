@@ -147,6 +147,11 @@ def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
     raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
 
 
+def is_apart(verdict: Verdict) -> bool:
+    """Check whether not even the first packet has a way inside the topology."""
+    return verdict.why in ISOLATION_REASONS and not verdict.back
+
+
 def macs(
     implied: Expectations, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
 ) -> Iterator[str]:
@@ -157,7 +162,7 @@ def macs(
     """
     topology = source.topology
     gateway = topology.gateway_mac(source.network)
-    if verdict.why not in ISOLATION_REASONS:
+    if not is_apart(verdict):
         by_gateway = traffic.version and implied.by_gateway(source.end, to.end, traffic.version)
         yield gateway if by_gateway else to.mac
         return

@@ -168,7 +168,10 @@ class Pair:
             self._courses[key] = list(self._list_courses(*key)) if self.ways else []
         found = list(filter(None, (course.predict(kind) for course in self._courses[key])))
         if found:
-            return max(found, key=lambda one: (one.verdict.reaches, one.verdict.why is Why.UNDECIDED))
+            best = max(found, key=lambda one: (one.verdict.reaches, one.verdict.why is Why.UNDECIDED))
+            if best.verdict.reaches and best.way and not kind.way and self._replies_by_next_hop(best.way):
+                return best._replace(verdict=Verdict(False, Why.UNDECIDED, back=True))
+            return best
         source = self._a.primary & VERSIONS[kind.version]
         target = self._b.primary & VERSIONS[kind.version]
         if kind.way or not source or not target:
@@ -179,6 +182,13 @@ class Pair:
         if is_inside or (kind.version == 4 and self._site.ways.leaves_into(self._a.network, self._b.network)):
             return Prediction(self._explain(Way(source, target, NOTHING), exists=False))
         return Prediction(self._apart)
+
+    def _replies_by_next_hop(self, way: Way) -> bool:
+        """Check whether a router leaves its IPv6 replies to a neighbour to an outside next hop."""
+        if not way.entity or way.seen or way.is_relayed or way.networks != (self._a.network,):
+            return False
+        replies = self._site.ways.inside(self._b.sender.party.terminal, self._a.sender.party.terminal)
+        return not any(reply.destinations & way.sources for reply in replies)
 
     def _judge_frame(self) -> Verdict:
         if self._a.network != self._b.network:

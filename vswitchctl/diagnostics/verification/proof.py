@@ -38,11 +38,11 @@ from vswitchctl.diagnostics.verification.nat_paths import (
     outside_view,
 )
 from vswitchctl.diagnostics.verification.packets import (
-    ISOLATION_REASONS,
     SentPacket,
     build_flooded_frames,
     first_packet,
     incoming_packet,
+    is_apart,
     macs,
     outgoing_packet,
     packet_on,
@@ -440,7 +440,7 @@ class _Proof:
         verdict = self._matrix.verdicts(question.source, question.to)[question.traffic]
         outcome = None
         if not traffic.way:
-            one_way = verdict.why in ISOLATION_REASONS or verdict.is_relayed or not traffic.version
+            one_way = is_apart(verdict) or verdict.is_relayed or not traffic.version
             # A packet that belongs on the way through the exit host must not arrive directly either.
             for mac in [to.mac] if verdict.is_relayed else macs(self._matrix, source, to, traffic, verdict):
                 packet = first_packet(traffic, source, to, mac)

@@ -86,6 +86,6 @@ def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
         Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
         Why.CUT: "no links connect the two endpoints",
         Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
-        Why.UNDECIDED: "the packet arrives only if an outside system sends it back in",
+        Why.UNDECIDED: f"{packet} arrives only if an outside system sends it back in",
     }
     return sentences[verdict.why]
