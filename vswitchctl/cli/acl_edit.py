@@ -11,9 +11,10 @@ from vswitchctl.cli.acl_add.command import add
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.audit_commands import add_audit_commands
-from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
+from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_findings, print_json
+from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.common.policy_plan import plan_current_policy, plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, announce_interruptions
@@ -82,15 +83,17 @@ def show(
     ctx: typer.Context,
     topology: TopologyArgument,
     name: NameArgument,
+    output: OutOrFormatOption = None,
     json: JsonOption = False,
 ) -> None:
     import yaml
 
     with context.client(ctx) as client:
         definition = client.policy(topology, _selected_section(ctx), name)
-    if json:
-        print_json({name: definition})
-    else:
+    with printed_to(output):
+        if json:
+            print_json({name: definition})
+            return
         print_document(yaml.safe_dump(definition, sort_keys=False, default_flow_style=None).rstrip())
 
 

@@ -7,7 +7,9 @@ from typing import Annotated
 
 import typer
 
+from vswitchctl.cli.common.context import OutOption
 from vswitchctl.cli.common.output import print_document
+from vswitchctl.cli.common.output_file import printed_to
 
 COMPLETION_VARIABLE = "_VSWITCHCTL_COMPLETE"
 """The environment variable through which the shell asks vswitchctl for tab completions.
@@ -42,12 +44,18 @@ class Shell(StrEnum):
 def completion(
     ctx: typer.Context,
     shell: Annotated[Shell, typer.Argument(help="The shell for which to print the script.")],
+    output: OutOption = None,
 ) -> None:
     """Print the completion script for a shell. The script completes commands, options and names.
 
     To enable completion in bash, run 'source <(vswitchctl completion bash)'. To enable completion
     permanently, add that line to ~/.bashrc.
     """
+    with printed_to(output):
+        _print_script(ctx, shell)
+
+
+def _print_script(ctx: typer.Context, shell: Shell) -> None:
     if shell is Shell.BASH:
         print_document(BASH)
         return

@@ -11,6 +11,7 @@ import typer
 from vswitchctl.cli.common.context import FileArgument, OutOption
 from vswitchctl.cli.common.document import read_document
 from vswitchctl.cli.common.output import print_document
+from vswitchctl.cli.common.output_file import replace_file
 
 
 class Format(StrEnum):
@@ -57,4 +58,4 @@ def convert(
     if output is None:
         print_document(text, markup=to is Format.GRAPHML)
     else:
-        output.write_text(text, encoding="utf-8")
+        replace_file(output, text.encode())

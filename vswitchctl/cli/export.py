@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import sys
-from typing import Annotated
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from vswitchctl.cli.common import complete, context
-from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption
 from vswitchctl.cli.common.output import note_line, print_document, print_json, warning_line, write_binary
+from vswitchctl.cli.common.output_file import printed_to, replace_file
 from vswitchctl.cli.common.topology_argument import only_topology, topology_name
+from vswitchctl.errors import UserError
 from vswitchctl.text.plurals import counted
+
+if TYPE_CHECKING:
+    from vswitchctl.model.views.topology_file import TopologyFileView
 
 
 def export(
@@ -33,6 +39,7 @@ def export(
             help="Print the file of this generation. Default: the current generation.",
         ),
     ] = None,
+    output: OutOrFormatOption = None,
     json: JsonOption = False,
 ) -> None:
     """Print the file of a topology, with all later changes.
@@ -49,9 +56,13 @@ def export(
             name = only_topology(client, destroyed=destroyed)
         view = client.file(topology_name(client, name, destroyed=destroyed), generation)
     if json:
-        print_json(view)
+        with printed_to(output):
+            print_json(view)
         return
-    if sys.stdout.isatty():
+    if output is not None:
+        _refuse_loss(output, view)
+        replace_file(output, view.text.encode())
+    elif sys.stdout.isatty():
         print_document(view.text.removeprefix("\ufeff").replace("\r\n", "\n"))
     else:
         write_binary(view.text.encode())  # A copy must keep the line ends of the file.
@@ -63,4 +74,18 @@ def export(
             f"the file omits {counted(len(view.standalone_nodes), 'node')} that 'node set' has added; "
             "applying the file keeps such nodes, but cannot create them again. To make the file complete, "
             "copy them into it from 'vswitchctl node show'"
+        )
+
+
+def _refuse_loss(output: Path, view: TopologyFileView) -> None:
+    """Raise UserError if the exported text is no substitute for the file that it would replace."""
+    if output.suffix.lower() in (".py", ".json", ".graphml"):
+        raise UserError(
+            f"export writes YAML, but the name {output} stands for another format",
+            f"use a name such as {output.with_suffix('.yaml')}, and then 'vswitchctl convert' if necessary",
+        )
+    if not view.original and output.is_file() and b"#" in output.read_bytes():
+        raise UserError(
+            f"{output} would lose its comments, because the text must be regenerated. {view.reason}",
+            "export to another file, and compare the two",
         )

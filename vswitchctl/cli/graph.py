@@ -17,6 +17,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.document import read_document
 from vswitchctl.cli.common.output import PRINTS_YAML, console, print_document, write_binary
+from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.cli.common.topology_argument import applied_names, may_be_file, only_topology
 from vswitchctl.errors import UserError, VswitchctlError
 
@@ -80,7 +81,7 @@ def graph(
         return
     data = _render(topology, statuses, output_format)
     if output is not None:
-        output.write_bytes(data)
+        replace_file(output, data)
     elif output_format is Picture.PNG:
         write_binary(data)
     else:

@@ -10,11 +10,12 @@ import typer
 from vswitchctl.cli.apply import TIMEOUT, confirm, finish
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
+from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.output import note_line, print_document, print_json, print_table
+from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.common.topology_argument import only_topology
 from vswitchctl.cli.plan import VerboseOption
-from vswitchctl.errors import NotFound
+from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.entities import GenerationView
@@ -60,6 +61,7 @@ def history(
             help="Print the topology as it was stored in this generation.",
         ),
     ] = None,
+    output: OutOrFormatOption = None,
     json: JsonOption = False,
 ) -> None:
     """List the stored generations of a topology. The list is sorted from oldest to newest.
@@ -67,7 +69,9 @@ def history(
     If you omit the topology name, the command lists the latest changes of all topologies, including destroyed
     topologies.
     """
-    with context.client(ctx) as client:
+    if output is not None and show is None:
+        raise UserError("--output FILE saves one generation of a topology", "choose it with --show")
+    with printed_to(output), context.client(ctx) as client:
         if name is None and show is not None:
             name = only_topology(client, destroyed=True)
         if name is None:

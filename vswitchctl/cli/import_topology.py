@@ -11,6 +11,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.output import PRINTS_YAML, note_line, print_document, print_findings
+from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.errors import UserError, VswitchctlError
 
 if TYPE_CHECKING:
@@ -204,4 +205,4 @@ def _write_topology(topology: Topology, output: Path | None, json: bool) -> None
     if output is None:
         print_document(text)
     else:
-        output.write_text(text, encoding="utf-8")
+        replace_file(output, text.encode())

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.output import print_document, print_json, print_text
+from vswitchctl.cli.common.output_file import printed_to
 
 
 def version(json: JsonOption = False) -> None:
@@ -16,8 +17,9 @@ def version(json: JsonOption = False) -> None:
         print_text(f"vswitchctl {__version__}")
 
 
-def schema() -> None:
+def schema(output: OutOption = None) -> None:
     """Print the JSON Schema of topology files, for editors."""
     from vswitchctl.topology.schema import json_schema_text
 
-    print_document(json_schema_text())
+    with printed_to(output):
+        print_document(json_schema_text())

@@ -9,9 +9,10 @@ import typer
 
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
-from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
+from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
+from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.plan import EXIT_CHANGES, VerboseOption, announce_interruptions, show_plan
 
 if TYPE_CHECKING:
@@ -59,7 +60,11 @@ def register(app: typer.Typer) -> None:
 
 
 def show(
-    ctx: typer.Context, topology: TopologyArgument, name: NameArgument, json: JsonOption = False
+    ctx: typer.Context,
+    topology: TopologyArgument,
+    name: NameArgument,
+    output: OutOrFormatOption = None,
+    json: JsonOption = False,
 ) -> None:
     """Print one node in the syntax of a topology file.
 
@@ -69,9 +74,10 @@ def show(
 
     with context.client(ctx) as client:
         reply = client.node(topology, name)
-    if json:
-        print_json(reply)
-    else:
+    with printed_to(output):
+        if json:
+            print_json(reply)
+            return
         document = {"nodes": {name: reply["node"]}, "links": reply.get("links", [])}
         print_document(yaml.safe_dump(document, sort_keys=False, default_flow_style=None).rstrip())
         for interface, addresses in reply.get("addresses", {}).items():

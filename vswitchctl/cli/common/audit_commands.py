@@ -8,7 +8,7 @@ from urllib.parse import quote
 import typer
 
 from vswitchctl.cli.common import complete, context
-from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption
 from vswitchctl.cli.common.output import (
     note_line,
     print_document,
@@ -17,6 +17,7 @@ from vswitchctl.cli.common.output import (
     print_text,
     warning_line,
 )
+from vswitchctl.cli.common.output_file import printed_to
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.audit import AclAuditView, AuditEntryView
@@ -65,20 +66,25 @@ def record(ctx: typer.Context, endpoint: EndpointArgument, json: JsonOption = Fa
 
 
 def suggest(
-    ctx: typer.Context, endpoint: EndpointArgument, wide: WideOption = False, json: JsonOption = False
+    ctx: typer.Context,
+    endpoint: EndpointArgument,
+    wide: WideOption = False,
+    output: OutOrFormatOption = None,
+    json: JsonOption = False,
 ) -> None:
     """Print the ACLs of an interface in audit mode, with new rules that allow the recorded traffic.
 
     The command changes nothing. The exit code is 1 if the record is full or a host does not reply.
     """
     view = _read_audit(ctx, endpoint, wide=wide)
-    if json:
-        print_json(view)
-    elif view.suggestions:
-        print_document(view.text.rstrip())
-    else:
-        reason = "has no traffic that needs a new rule" if view.entries else "is empty"
-        note_line(f"the record of {view.interface} {reason}")
+    with printed_to(output):
+        if json:
+            print_json(view)
+        elif view.suggestions:
+            print_document(view.text.rstrip())
+        else:
+            reason = "has no traffic that needs a new rule" if view.entries else "is empty"
+            note_line(f"the record of {view.interface} {reason}")
     _report_warnings(view)
 
 

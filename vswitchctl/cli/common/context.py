@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
@@ -84,7 +85,19 @@ FileArgument = Annotated[
 
 OutOption = Annotated[
     Path | None,
-    typer.Option("--output", "-o", metavar="FILE", help="Write to this file instead of standard output."),
+    typer.Option(
+        "--output", "-o", metavar="FILE", readable=False, help="Replace this file instead of printing."
+    ),
+]
+OutOrFormatOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--output",
+        "-o",
+        metavar=FILE_OR_FORMAT,
+        readable=False,
+        help="Replace this file instead of printing. A word without '.' or '/' is a format: json or yaml.",
+    ),
 ]
 
 

@@ -12,6 +12,9 @@ from vswitchctl.errors import UserError
 
 FORMAT_OPTIONS: Final = ("-o", "--output", "--format")
 DATA_FORMATS: Final = ("json", "yaml")
+FILE_OR_FORMAT: Final = "FILE|FORMAT"
+"""The metavar of an option --output that takes both a file, such as shop.yaml, and a data format."""
+
 JSON_FLAGS: Final = ("--json", "-json")
 YAML_FLAG: Final = "--yaml"
 FILE_OPTIONS: Final = ("-f", "--file", "--filename")
@@ -99,7 +102,10 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
     if word.option not in FORMAT_OPTIONS:
         return ""
     name = (word.value or "").lower()
-    if word.option in options:
+    takes_both = word.option in options and options[word.option].metavar == FILE_OR_FORMAT
+    if takes_both and ("." in name or "/" in name):
+        return ""
+    if word.option in options and not takes_both:
         # If the command defines `--format` without a `json` choice, treat `--format json` as `--json`.
         choices = getattr(options[word.option].type, "choices", None)
         return name if name in DATA_FORMATS and choices is not None and "json" not in choices else ""
@@ -107,9 +113,10 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
         problem = (
             f"there is no output format '{word.value}'" if word.value else f"{word.option} needs a format"
         )
-        raise UserError(
-            problem, f"use {word.option} json or {word.option} yaml, or omit the option to get text"
-        )
+        remedy = f"use {word.option} json or {word.option} yaml, or omit the option to get text"
+        if takes_both and name:
+            remedy += f". To name a file, write ./{word.value}"
+        raise UserError(problem, remedy)
     return name
 
 

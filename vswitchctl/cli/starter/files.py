@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
+from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.cli.starter.request import Template
 from vswitchctl.errors import UserError
 
@@ -46,6 +47,9 @@ def check_text(text: str) -> None:
 
 
 def write_file(file: Path, text: str, *, force: bool) -> None:
+    if force and file.is_file():
+        replace_file(file, text.encode())
+        return
     try:
         with file.open("w" if force else "x", encoding="utf-8") as target:
             target.write(text)
@@ -69,7 +73,7 @@ def write_schema(file: Path, *, force: bool) -> str:
             with file.open("w" if force else "x", encoding="utf-8") as target:
                 target.write(text)
     except FileExistsError:
-        command = f"vswitchctl schema > {shell_word(file)}"
+        command = f"vswitchctl schema --output {shell_word(file)}"
         return (
             f"the existing file {file} was kept, but its content differs from the schema of this vswitchctl "
             f"version. To update the file, run: {command}"
