@@ -13,6 +13,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.loading.empty_selections import entry_warnings
 from vswitchctl.topology.loading.marked_data import (
+    IP_OBJECTS,
     MarkedDict,
     MarkedList,
     Path,
@@ -264,6 +265,6 @@ def _to_plain_data(value: Any) -> Any:
     """Convert mappings to dicts and other collections to lists, recursively."""
     if isinstance(value, Mapping):
         return {key: _to_plain_data(item) for key, item in value.items()}
-    if isinstance(value, Iterable) and not isinstance(value, str):
+    if isinstance(value, Iterable) and not isinstance(value, (str, *IP_OBJECTS)):
         return [_to_plain_data(item) for item in value]
     return value

@@ -57,6 +57,12 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
     return True
 
 
+def has_kinds(graph: AttributedGraph) -> bool:
+    """Check whether a vertex has a kind of vswitchctl. A typo such as 'brigde' counts, and fails later."""
+    kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
+    return any(nearest(kind, NODE_KINDS, _MIN_TYPO_SIMILARITY) for kind in kinds if kind)
+
+
 def is_foreign(graph: AttributedGraph, source: Source) -> bool:
     """Report an error and return True if the graph does not describe a vswitchctl topology."""
     if graph.hyperedges:
@@ -69,9 +75,7 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
             add_import_hint("replace each hyperedge with one edge for each pair of nodes", source.place),
         )
         return True
-    kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
-    # Tolerate a misspelt node kind such as 'brigde', because validation reports the typo later.
-    if kinds and not any(nearest(kind, NODE_KINDS, _MIN_TYPO_SIMILARITY) for kind in kinds if kind):
+    if graph.vertices and not has_kinds(graph):
         line = next(iter(graph.vertices.places.values())).line
         message = "the graph is not a vswitchctl topology, because no node has a valid 'kind' attribute"
         source.error(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Callable
 from pathlib import PurePath
 from typing import Final
 
@@ -69,7 +70,7 @@ SECTIONS: Final = (
 ORDER: Final = "order"
 """The name of the edge attribute that preserves the order of the links in an exported graph."""
 
-INLINE_INTERFACE_KEYS: Final = ("network", "ip", "mac", "mtu")
+INLINE_INTERFACE_KEYS: Final = ("network", "ip", "mac", "mtu", "acls")
 """The interface settings that a graph file can specify as attributes of a node.
 
 The node must be a network namespace with exactly one interface.
@@ -133,7 +134,9 @@ def add_import_hint(remedy: str, place: Place) -> str:
 class UnknownAttributes:
     """Collects the attributes that are not valid in a topology, and reports each name only once."""
 
-    def __init__(self) -> None:
+    def __init__(self, ignore: Callable[[str], None] | None = None) -> None:
+        """If `ignore` is given, it receives the attributes that resemble no key, and those are no error."""
+        self._ignore = ignore
         self._places: dict[tuple[str, str], list[Place]] = {}
 
     def add(self, section: str, key: str, place: Place) -> None:
@@ -145,6 +148,11 @@ class UnknownAttributes:
         foreign: dict[str, Place] = {}
         for (section, key), places in self._places.items():
             suggestion = nearest(key, sorted(_KEYS[section]), _MIN_TYPO_SIMILARITY)
+            # A key in the wrong place, such as 'acls' on an edge, must not be dropped.
+            is_misplaced = any(key in keys for keys in _KEYS.values())
+            if suggestion is None and self._ignore is not None and not is_misplaced:
+                self._ignore(key)
+                continue
             if suggestion is None:
                 foreign.setdefault(key, places[0])
                 continue

@@ -4,8 +4,8 @@ Each vertex becomes a node, and each edge becomes a link. Graph-level attributes
 the file, such as `tenants`.
 
 Vertex attributes have the same names as the keys of a node. If a namespace has only one interface, its
-`network`, `ip`, `mac` and `mtu` can be vertex attributes too. That interface is named eth0, unless the
-attribute `interface` gives another name.
+`network`, `ip`, `mac`, `mtu` and `acls` can be vertex attributes too. That interface is named eth0, unless
+the attribute `interface` gives another name.
 """
 
 from __future__ import annotations
@@ -55,14 +55,16 @@ NESTED_ATTRIBUTES: Final = frozenset(
 """These attributes hold lists or mappings. GraphML has only scalars, so it stores such values as JSON."""
 
 
-def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
+def topology_data(
+    graph: AttributedGraph, source: Source, unknown: UnknownAttributes | None = None
+) -> MarkedDict | None:
     """Convert a graph to the structure of a topology file, and report any errors and warnings.
 
     Return None if the graph is not a vswitchctl topology, or if its default attributes exceed a size limit.
     """
     if not apply_defaults(graph, source) or is_foreign(graph, source):
         return None
-    unknown = UnknownAttributes()
+    unknown = unknown or UnknownAttributes()
     data = MarkedDict(graph.attributes.place)
     for key, value in graph.attributes.items():
         _store_if_valid(data, key, value, graph.attributes.places[key], source, (key,), unknown)

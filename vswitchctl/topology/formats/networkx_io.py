@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import warnings
 from typing import TYPE_CHECKING, Any
 
 import yaml
@@ -12,12 +13,10 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Topology
 from vswitchctl.text.control_characters import escape_document, needs_escaping
 from vswitchctl.topology.document import Document
-from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import ORDER
-from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links
 from vswitchctl.topology.formats.yaml_source import describe_ambiguity
-from vswitchctl.topology.loading.marked_data import UNICODE_SPACES, MarkedDict, Place, Source, mark
+from vswitchctl.topology.loading.marked_data import UNICODE_SPACES, Place, Source
 from vswitchctl.topology.validate import assemble
 
 if TYPE_CHECKING:
@@ -62,33 +61,32 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
 
 
 def load_networkx(graph: nx.Graph, name: str = "graph") -> Document:
-    """Load a topology document from any type of networkx graph.
+    """Load a topology document from any type of networkx graph, including that of a generator.
 
     Error messages show `name` as the file name.
     """
+    from vswitchctl.topology.formats.graph_import.networkx_graph import networkx_data
+
     source = Source(Place(name))
     try:
-        source.data = topology_data(_to_attributed_graph(graph, source.place), source)
+        source.data = networkx_data(graph, source)
     except ValueError as error:
         source.error(0, (), f"cannot read an attribute of the graph: {error}", "use plain lists and mappings")
     return assemble(source)
 
 
 def from_networkx(graph: nx.Graph, name: str = "graph") -> Topology:
-    """Convert a networkx graph to a topology.
+    """Convert a networkx graph to a topology, with a UserWarning for what was assumed or ignored.
 
     Raise InvalidTopology with all errors if the graph is invalid.
     """
-    return load_networkx(graph, name).require()
+    from vswitchctl.topology.formats.graph_import.networkx_graph import CONVERSION
 
-
-def _to_attributed_graph(graph: nx.Graph, place: Place) -> AttributedGraph:
-    attributes = mark({key: value for key, value in graph.graph.items() if value != ""}, place)
-    vertices = MarkedDict(place)
-    for vertex, data in graph.nodes(data=True):
-        vertices.put(str(vertex), mark(data, place), place)
-    edges = [Edge(str(a), str(b), mark(data, place)) for a, b, data in graph.edges(data=True)]
-    return AttributedGraph(attributes, vertices, edges)
+    document = load_networkx(graph, name)
+    for finding in document.warnings:
+        if finding.path == CONVERSION:
+            warnings.warn(finding.message, stacklevel=2)
+    return document.require()
 
 
 def dump_yaml(topology: Topology) -> str:

@@ -6,14 +6,20 @@ calling user.
 
 from __future__ import annotations
 
+import ast
+import os
 import runpy
+import sys
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
+from dataclasses import replace
 from pathlib import Path as FilePath
 from typing import Any
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
-from vswitchctl.topology.document import Document
+from vswitchctl.topology.document import Document, Finding, sort_findings
 from vswitchctl.topology.formats.networkx_io import load_networkx, plain
 from vswitchctl.topology.loading.marked_data import Place, Source, mark, shown
 from vswitchctl.topology.validate import assemble
@@ -24,11 +30,69 @@ def run_file(path: FilePath) -> Document:
 
     The variable must hold a TopologyBuilder, a Topology or a networkx graph.
     """
-    source = Source(Place(str(path)))
-    # Check that the file is readable, so that a read error is not reported as a Python error.
-    path.open("rb").close()
+    # Read the file first, so that a read error is not reported as a Python error.
+    skipped = tuple(_skipped_guards(path.read_bytes(), str(path)))
+    document = _run(path)
+    return replace(document, findings=sort_findings((*document.findings, *skipped)))
+
+
+def _skipped_guards(program: bytes, file: str) -> Iterator[Finding]:
+    """Warn of each test for '__main__'. The code behind it is not run, because it may apply the topology."""
     try:
-        names = runpy.run_path(str(path))
+        tree = ast.parse(program, file)
+    except (SyntaxError, ValueError):  # Running the file reports the error.
+        return
+    for node in ast.walk(tree):
+        if not isinstance(node, ast.Compare):
+            continue
+        text = ast.unparse(node)
+        if "__name__" in text and "'__main__'" in text:
+            message = "the code for __name__ == '__main__' is not run, so the topology lacks what it adds"
+            yield Finding("warning", file, node.lineno, "", message, "build the topology outside that block")
+
+
+@contextmanager
+def _as_script(path: FilePath) -> Iterator[None]:
+    """Set the arguments and the module path as `python3 FILE` does (see sys.path and sys.argv)."""
+    directory = path.resolve().parent
+    arguments = sys.argv
+    search_path = sys.path
+    loaded = set(sys.modules)
+    sys.argv = [str(path)]
+    sys.path = [str(directory), *search_path]
+    try:
+        yield
+    finally:
+        sys.argv = arguments
+        sys.path = search_path
+        # Forget the file's neighbours, because the next file may have others with the same names.
+        for name in sys.modules.keys() - loaded:
+            package = name.partition(".")[0]
+            is_neighbour = (directory / f"{package}.py").exists() or (directory / package).is_dir()
+            if is_neighbour and package not in loaded:
+                del sys.modules[name]
+
+
+@contextmanager
+def _printing_to_stderr() -> Iterator[None]:
+    """Keep the output of the program and of its child processes out of the command's result."""
+    sys.stdout.flush()
+    saved = os.dup(1)
+    os.dup2(2, 1)
+    try:
+        with redirect_stdout(sys.stderr):
+            yield
+    finally:
+        sys.stdout.flush()
+        os.dup2(saved, 1)
+        os.close(saved)
+
+
+def _run(path: FilePath) -> Document:
+    source = Source(Place(str(path)))
+    try:
+        with _as_script(path), _printing_to_stderr():
+            names = runpy.run_path(str(path))
     except (Exception, SystemExit) as error:  # noqa: BLE001 - a user's program may raise anything; it is reported
         source.error(
             _find_error_line(error, str(path)),

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any, NamedTuple
 
 from vswitchctl.model.entity_id import Section, entity_id, interface_id
@@ -17,6 +18,9 @@ from vswitchctl.topology.document import Finding
 
 MAX_BYTES = 16 * 2**20
 """A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
+
+IP_OBJECTS = (IPv4Address, IPv6Address, IPv4Network, IPv6Network)
+"""The classes of `ipaddress`, which stand for their text. Its interfaces are subclasses of the addresses."""
 
 MAX_NODES = 1_000_000
 """The maximum number of data items in a topology file after YAML aliases are expanded.
@@ -138,7 +142,7 @@ def mark(value: Any, place: Place, depth: int = 0) -> Any:
         for item in sorted(value, key=repr) if isinstance(value, set | frozenset) else value:
             items.put(mark(item, place, depth + 1), place)
         return items
-    return value
+    return str(value) if isinstance(value, IP_OBJECTS) else value
 
 
 def shift_lines(data: Any, lines: int) -> Any:

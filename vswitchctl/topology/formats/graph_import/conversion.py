@@ -48,17 +48,13 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
     notes = Notes()
     graph = read_graph(path, source, notes)
     if graph is not None and apply_defaults(graph, source):
-        has_native_nodes = convert(graph, tenant, notes)
-        graph.attributes = _convert_graph_attributes(graph.attributes, has_native_nodes, name, notes)
+        convert(graph, name, tenant, notes)
         source.data = topology_data(graph, source)
     return Imported(assemble(source), notes.lines())
 
 
-def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
-    """Convert the graph's nodes and edges to vswitchctl's format, modifying the graph in place.
-
-    Return True if the input already contained a node in vswitchctl's format.
-    """
+def convert(graph: AttributedGraph, name: str, tenant: str, notes: Notes) -> None:
+    """Convert the graph's attributes, nodes and edges to vswitchctl's format, in place."""
     simplify_edges(graph, notes)
     native_nodes = {
         identifier for identifier, attributes in graph.vertices.items() if is_native_node(attributes)
@@ -71,7 +67,7 @@ def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
     insert_bridges_between_hosts(graph, labels, notes)
     rename_nodes(graph, labels, native_nodes, notes)
     add_missing_interfaces(graph, tenant)
-    return bool(native_nodes)
+    graph.attributes = _convert_graph_attributes(graph.attributes, bool(native_nodes), name, notes)
 
 
 def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:

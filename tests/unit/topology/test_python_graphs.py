@@ -1,0 +1,108 @@
+"""The graphs of networkx's generators become topologies, and a Python file runs as under Python."""
+
+from __future__ import annotations
+
+import sys
+from ipaddress import ip_address, ip_interface, ip_network
+from pathlib import Path
+
+import networkx as nx
+import pytest
+
+from vswitchctl.topology import TopologyBuilder, from_networkx, load, load_networkx, to_networkx
+from vswitchctl.topology.formats.graph_import import import_graph
+
+PLAIN = "from vswitchctl.topology import TopologyBuilder\ntopology = TopologyBuilder('shop').bridge('{}')\n"
+
+
+def grid_with_a_namespace(**keys: object) -> nx.Graph:
+    graph = nx.grid_2d_graph(2, 2)
+    graph.graph.update(name="A grid", acls={"closed": [{"direction": "in", "action": "deny"}]})
+    graph.add_node(("web", 1), kind="namespace", network="lan", ip=ip_interface("10.1.0.1/24"), **keys)
+    graph.add_edge(("web", 1), (0, 0), delay="5ms")
+    return graph
+
+
+@pytest.mark.parametrize(
+    "graph",
+    [
+        nx.petersen_graph(),
+        nx.grid_2d_graph(3, 3),
+        nx.hypercube_graph(3),
+        nx.hexagonal_lattice_graph(1, 2),
+        nx.complete_bipartite_graph(2, 3),
+        nx.karate_club_graph(),
+    ],
+)
+def test_a_generated_graph_keeps_its_shape(graph: nx.Graph) -> None:
+    topology = load_networkx(graph).require()
+    assert nx.is_isomorphic(nx.Graph(to_networkx(topology)), graph)
+    assert from_networkx(to_networkx(topology)) == topology
+
+
+def test_a_graph_and_its_file_give_the_same_topology(tmp_path: Path) -> None:
+    graph = nx.petersen_graph()
+    graph.add_node("pc", role="host")
+    graph.add_edge("pc", 0, bw=10)
+    nx.write_graphml(graph, tmp_path / "graph.graphml")
+    with pytest.warns(UserWarning, match="ignored 1 attribute: bw"):
+        assert from_networkx(graph) == import_graph(tmp_path / "graph.graphml").document.require()
+
+
+def test_endpoints_can_be_added_to_a_generated_graph() -> None:
+    document = load_networkx(grid_with_a_namespace(acls=["closed"]))
+    topology = document.require()
+    assert (topology.name, list(topology.nodes)) == ("A-grid", ["0-0", "0-1", "1-0", "1-1", "web-1"])
+    interface = topology.endpoints()["web-1:eth0"]
+    assert (interface.ip, interface.acls) == (("10.1.0.1/24",), ("closed",))
+    messages = [warning.message for warning in document.warnings]
+    assert {"ignored 1 attribute: delay", "made bridges of 4 vertices without a kind"} <= set(messages)
+
+
+def test_a_misspelt_or_misplaced_acl_is_never_dropped() -> None:
+    assert "'acls'" in load_networkx(grid_with_a_namespace(acl="closed")).errors[0].remedy
+    on_edge = grid_with_a_namespace()
+    on_edge.edges[("web", 1), (0, 0)]["acls"] = "closed"
+    assert "'acls'" in load_networkx(on_edge).errors[0].message
+    without_kinds = nx.path_graph(2)
+    without_kinds.nodes[0].update(role="host", acls="closed")
+    assert "'kind'" in load_networkx(without_kinds).errors[0].message
+
+
+def test_two_vertices_with_one_name_are_not_merged() -> None:
+    assert "two vertices" in load_networkx(nx.Graph([((0, 1), "0-1")])).errors[0].message
+
+
+def test_the_builder_takes_ipaddress_objects() -> None:
+    subnets = [ip_network("10.1.0.0/24"), ip_network("2001:db8::/126")]
+    builder = TopologyBuilder("shop").bridge("br0")
+    builder.network("lan", subnets=subnets, gateway=ip_address("10.1.0.1")).router("r", networks=["lan"])
+    network = builder.build().networks["lan"]
+    assert (network.subnets, network.gateway) == (("10.1.0.0/24", "2001:db8::/126"), ("10.1.0.1",))
+
+
+def test_each_file_imports_its_own_neighbours(tmp_path: Path) -> None:
+    search_path = list(sys.path)
+    for name in ("br1", "br2"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "shared_part.py").write_text(PLAIN.format(name))
+        (tmp_path / name / "shop.py").write_text("from shared_part import topology")
+        assert list(load(tmp_path / name / "shop.py", run_python=True).require().nodes) == [name]
+    assert sys.path == search_path
+
+
+def test_a_file_gets_no_arguments_and_prints_to_standard_error(tmp_path: Path, capfd, monkeypatch) -> None:
+    monkeypatch.setattr(sys, "argv", ["vswitchctl", "plan", "--json"])
+    program = "import argparse, os\nargparse.ArgumentParser().parse_args()\nprint('a')\nos.system('echo b')\n"
+    (tmp_path / "shop.py").write_text(PLAIN.format("br0") + program)
+    assert load(tmp_path / "shop.py", run_python=True).findings == ()
+    assert capfd.readouterr() == ("", "a\nb\n")
+    assert sys.argv == ["vswitchctl", "plan", "--json"]
+
+
+def test_a_main_guard_is_skipped_with_a_warning(tmp_path: Path) -> None:
+    program = PLAIN.format("br0") + 'if __name__ == "__main__":\n    topology.bridge("br1")\n'
+    (tmp_path / "shop.py").write_text(program)
+    document = load(tmp_path / "shop.py", run_python=True)
+    assert list(document.require().nodes) == ["br0"]
+    assert [(warning.line, "__main__" in warning.message) for warning in document.warnings] == [(3, True)]

@@ -1,0 +1,80 @@
+"""Converts a networkx graph, which may come straight from a generator, to a topology."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Final
+
+import networkx as nx
+
+from vswitchctl.topology.document import Finding
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
+from vswitchctl.topology.formats.drawn_graph import apply_defaults, has_kinds
+from vswitchctl.topology.formats.foreign_attributes import UnknownAttributes, is_topology_attribute
+from vswitchctl.topology.formats.graph_import.conversion import convert
+from vswitchctl.topology.formats.graph_import.hosts import has_host_role
+from vswitchctl.topology.formats.graph_import.notes import Notes
+from vswitchctl.topology.formats.graph_source import topology_data
+from vswitchctl.topology.formats.naming import as_name
+from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, shown
+
+CONVERSION: Final = "graph"
+"""The path of the warnings that say how the topology differs from the graph."""
+
+
+def networkx_data(graph: nx.Graph, source: Source) -> MarkedDict | None:
+    """Return the structure of a topology file, and warn of what was assumed or ignored. Raises ValueError.
+
+    A graph with kinds or ACLs was written for vswitchctl, so a misspelt key is an error in it. Any other
+    graph is imported like the file of another program.
+    """
+    attributed = _attributed(graph, source)
+    if not apply_defaults(attributed, source):
+        return None
+    notes = Notes()
+    parts = (attributed.attributes, *attributed.vertices.values())
+    if has_kinds(attributed):
+        _complete(attributed, notes)
+    elif attributed.vertices and not any("acls" in part for part in parts):
+        attributed.directed = graph.is_directed()
+        convert(attributed, "", "local", notes)
+    data = topology_data(attributed, source, UnknownAttributes(ignore=notes.attribute))
+    for line in notes.lines():
+        source.findings.append(Finding("warning", source.place.file, 0, CONVERSION, line))
+    return data
+
+
+def _attributed(graph: nx.Graph, source: Source) -> AttributedGraph:
+    place = source.place
+    attributes = mark(graph.graph, place)
+    if attributes.get("name") == "":
+        attributes = attributes.without("name")
+    vertices = MarkedDict(place)
+    for vertex, data in graph.nodes(data=True):
+        identifier = _identifier(vertex)
+        if identifier in vertices:
+            message = f"two vertices would get the name {shown(identifier)}"
+            source.error(0, ("nodes", identifier), message, "rename one of them with networkx.relabel_nodes")
+        vertices.put(identifier, mark(data, place), place)
+    edges = [Edge(_identifier(a), _identifier(b), mark(data, place)) for a, b, data in graph.edges(data=True)]
+    return AttributedGraph(attributes, vertices, edges)
+
+
+def _identifier(vertex: Hashable) -> str:
+    """Return a vertex as text, such as 'leaf-1' for the tuple ('leaf', 1)."""
+    return "-".join(map(_identifier, vertex)) if isinstance(vertex, tuple) else str(vertex)
+
+
+def _complete(graph: AttributedGraph, notes: Notes) -> None:
+    """Complete what a generator has contributed to a graph: its name, and its vertices without a kind."""
+    name = graph.attributes.get("name")
+    if isinstance(name, str) and " " in name and as_name(name):
+        graph.attributes["name"] = as_name(name)
+        notes.add(f"named the topology '{as_name(name)}'", "")
+    for vertex in graph.vertices.values():
+        has_keys = any(is_topology_attribute("nodes", key) for key in vertex if key != "name")
+        if not has_keys and not has_host_role(vertex):
+            vertex.put("kind", "bridge", vertex.place)
+            notes.add(
+                "made a bridge of 1 vertex without a kind", "made bridges of {count} vertices without a kind"
+            )
