@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from subprocess import CompletedProcess
 
 from tests.support.documents import block
 from tests.support.installed.host import Host
@@ -17,6 +18,7 @@ from tests.support.installed.site import (
     INTERNET_SERVER,
     NAT_ADDRESS,
     Site,
+    connect_from_vm,
 )
 from tests.support.installed.sockets import accept, assert_echoes, connect, listen
 from tests.support.waiting import until
@@ -31,10 +33,26 @@ OPEN_CONNECTIONS = (
 
 
 @contextmanager
-def no_connection_lost(site: Site) -> Iterator[None]:
+def lasting_connections(site: Site) -> Iterator[None]:
+    """Hold a connection through source NAT, the floating IP and the port forward."""
+    with (
+        connect_from_vm(site.web2, site.outside, INTERNET_SERVER, PORT) as outbound,
+        connect(site.outside, FLOATING_IP, ECHO_PORT) as floating,
+        connect(site.outside, NAT_ADDRESS, FORWARDED_PORT) as forwarded,
+    ):
+        for connection in (outbound, floating, forwarded):
+            assert_echoes(connection, "before the maintenance")
+        yield
+        for connection in (outbound, floating, forwarded):
+            assert_echoes(connection, "after the maintenance")
+
+
+@contextmanager
+def new_connections(site: Site) -> Iterator[None]:
     """Have web2 keep opening connections through source NAT, and check each of them at the end.
 
-    The server sends first, which works only if the host that translates by then knows the connection.
+    The server sends first, which works only if the host that translates by then knows the connection. Do not
+    migrate web2 meanwhile, because QEMU can corrupt a busy emulated VM (see `GuestLab.migrate_command`).
     """
     accepted: list[socket.socket] = []
     has_ended = threading.Event()
@@ -47,8 +65,6 @@ def no_connection_lost(site: Site) -> Iterator[None]:
     with ExitStack() as stack, ThreadPoolExecutor(1) as thread:
         listener = stack.enter_context(listen(site.outside, INTERNET_SERVER, PORT))
         listener.settimeout(0.2)
-        floating = stack.enter_context(connect(site.outside, FLOATING_IP, ECHO_PORT))
-        forwarded = stack.enter_context(connect(site.outside, NAT_ADDRESS, FORWARDED_PORT))
         thread.submit(accept_all)
         try:
             site.web2.run(OPEN_CONNECTIONS)
@@ -58,9 +74,9 @@ def no_connection_lost(site: Site) -> Iterator[None]:
             until(lambda: len(accepted) == opened, f"all {opened} connections of web2 have arrived")
         finally:
             has_ended.set()
-        for number, connection in enumerate((floating, forwarded, *accepted)):
-            assert_echoes(connection, f"connection {number} of {opened + 2}")
-        print(f"       all {opened + 2} connections have survived")
+        for number, connection in enumerate(accepted):
+            assert_echoes(connection, f"connection {number} of {opened}")
+        print(f"       all {opened} connections have survived")
 
 
 def _follow_the_vms(site: Site) -> None:
@@ -83,24 +99,26 @@ def _bring_the_vms_home(site: Site) -> None:
             vm.attach_console(site.hv1)
 
 
+def _assert_safe(site: Site, host: Host, result: CompletedProcess[str]) -> None:
+    """Only the namespace on hv3, which is not movable, may depend on a host."""
+    dependencies = [line for line in result.stdout.splitlines() if line.startswith("- ")]
+    expected = ["- these namespaces are on host hv3: shop/pg"] if host is site.hv3 else []
+    assert (dependencies, result.returncode) == (expected, len(expected)), result.stdout + result.stderr
+
+
 def reboot_each_host_in_turn(site: Site) -> None:
     """Follow "Reboot a host" in docs/how-to/maintain-a-cluster.md."""
-    begin = block("sh", "vswitchctl evacuate hv2")
+    evacuate, begin = block("sh", "vswitchctl evacuate hv2").splitlines()
     end = block("sh", "vswitchctl cluster status --wait\nvswitchctl cluster maintenance")
     for host, member in ((site.hv1, site.hv2), (site.hv2, site.hv3), (site.hv3, site.hv1)):
-        with no_connection_lost(site):
-            result = member.call(begin.replace("hv2", host.name))
-            dependencies = [line for line in result.stdout.splitlines() if line.startswith("- ")]
-            if host is site.hv3:  # Its namespace is not movable.
-                assert dependencies == ["- these namespaces are on host hv3: shop/pg"], result.stdout
-                assert result.returncode == 1
-            else:
-                assert result.returncode == 0, result.stdout + result.stderr
-                assert "is safe to switch off" in result.stdout
+        with lasting_connections(site):
+            member.run(evacuate.replace("hv2", host.name))
             _follow_the_vms(site)
-            _reboot(host)
-            assert f"In maintenance: host {host.name}" in member.call("vswitchctl status").stdout
-            member.run(end.replace("hv2", host.name))
+            with new_connections(site):
+                _assert_safe(site, host, member.call(begin.replace("hv2", host.name)))
+                _reboot(host)
+                assert f"In maintenance: host {host.name}" in member.call("vswitchctl status").stdout
+                member.run(end.replace("hv2", host.name))
         site.wait_for_problems()
     _bring_the_vms_home(site)
 
@@ -115,7 +133,7 @@ def shut_down_the_nat_host_without_the_mode(site: Site) -> None:
 
     host = until(lambda: next(filter(keeps_the_gateway, site.hypervisors), None), "a host translates")
     _follow_the_vms(site)
-    with no_connection_lost(site):
+    with lasting_connections(site), new_connections(site):
         handed_over = "no gateway depends on it any more"
         earlier = host.journal("-u", "vswitchctl").count(handed_over)
         host.run("systemctl restart vswitchctl")
