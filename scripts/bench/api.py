@@ -6,7 +6,8 @@ ofctl      ovs-ofctl dump-flows, and grep for the same rule's cookie.
 parallel   a hundred such queries at once, and how often the switch was read for them.
 stream     every flow as NDJSON, and what the daemon's memory grew by meanwhile.
 small      GET /tenants and of one ACL, in turn, while the whole topology is applied again and again
-           with another rule; and the same while nothing else goes on.
+           with another rule; and the same while nothing else goes on, and while all flows are read again and
+           again as NDJSON, with structured values, and from /stats.
 
 rss_mb     the most memory that the daemon had in all of this; rss_empty_mb: before it had a topology.
 
@@ -116,6 +117,9 @@ class Bench:
         if dump.wait() or not found:
             sys.exit("bench/api: ovs-ofctl does not find the rule")
 
+    def datapaths(self) -> list[int]:
+        return list(json.loads(get(self._http, "http://bench/stats/switches")))
+
     def stream(self) -> int:
         with self._http.stream("GET", "/flows", params={"format": "ndjson"}) as answer:
             return sum(chunk.count(b"\n") for chunk in answer.iter_bytes())
@@ -182,6 +186,16 @@ def _measure(
     figures["small_read_idle_ms"] = round(statistics.median(idle), 1)
     figures["small_read_idle_p99_ms"] = p99(idle)
     times, applies = _while_applying(running, applied, clients, asked.reads)
+    (dpid,) = bench.datapaths()
+    readers = {
+        "stream": "/flows?format=ndjson",
+        "structured": "/flows?format=ndjson&structured=true",
+        "stats": f"http://bench/stats/flow/{dpid}",
+    }
+    for name, url in readers.items():
+        beside, seconds = _while_reading(running, url, clients, asked.reads)
+        figures[f"small_read_beside_{name}_ms"] = round(statistics.median(beside), 1)
+        figures[f"{name}_s"] = round(seconds, 1)
     return figures | {
         "small_read_ms": round(statistics.median(times), 1),
         "small_read_p99_ms": p99(times),
@@ -224,6 +238,22 @@ def _while_applying(
             ended.set()
         applying.result()
     return times, done
+
+
+def _while_reading(
+    running: Site, url: str, clients: ProcessPoolExecutor, reads: int
+) -> tuple[list[float], float]:
+    """Times of small reads, and the seconds of the last reading of all flows meanwhile."""
+    with connected(running.socket) as http:
+        times = None
+        while times is None or not times.done():
+            began = time.perf_counter()
+            with http.stream("GET", url, headers={"Accept-Encoding": "identity"}) as answer:
+                answer.raise_for_status()
+                times = times or clients.submit(small_reads, running.socket, reads)
+                for _ in answer.iter_raw():
+                    pass
+    return times.result(), time.perf_counter() - began
 
 
 def rules_of(topology: Topology, port: int) -> tuple[Rule, ...]:
