@@ -11,8 +11,9 @@ import functools
 import inspect
 import json
 import re
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, TypeVar, get_args, get_origin
 from urllib.parse import urlencode
 
 from fastapi import Depends, Query, Request, Response
@@ -57,6 +58,8 @@ FILTERS: Final = {
     "topology": "Return only the objects of this topology.",
     "tenant": "Return only the objects of this tenant.",
 }
+
+Item = TypeVar("Item")
 
 CHUNK_SIZE: Final = 64 * 1024
 """The approximate size in bytes of each chunk of a streamed list."""
@@ -397,6 +400,16 @@ def array(documents: Iterable[str]) -> Iterator[str]:
         yield separator + document
         separator = ","
     yield "[]" if separator == "[" else "]"
+
+
+def releasing_gil(items: Iterable[Item]) -> Iterator[Item]:
+    """Yield items that are slow to calculate, and let the threads of other requests run after each.
+
+    Otherwise, such a thread waits for a whole switch interval after each of its system calls.
+    """
+    for item in items:
+        time.sleep(0)
+        yield item
 
 
 def chunks(pieces: Iterable[str]) -> Iterator[str]:

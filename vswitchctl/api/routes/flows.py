@@ -14,7 +14,15 @@ from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_threa
 from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, unreachable
 from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.pagination import LINK_HEADER_SCHEMA, MAX_PAGE_SIZE, array, chunks, next_link, wants_lines
+from vswitchctl.api.pagination import (
+    LINK_HEADER_SCHEMA,
+    MAX_PAGE_SIZE,
+    array,
+    chunks,
+    next_link,
+    releasing_gil,
+    wants_lines,
+)
 from vswitchctl.api.roles import access
 from vswitchctl.diagnostics.flows.would_match import ALIASES
 from vswitchctl.errors import UserError
@@ -306,7 +314,7 @@ def _parse_fields(fields: str) -> set[str]:
 
 def _serialize_flows(views: Iterable[FlowView], chosen: set[str]) -> Iterator[str]:
     if chosen & STRUCTURED_FIELDS:
-        views = map(FlowView.structured, views)
+        views = map(FlowView.structured, releasing_gil(views))
     return (view.model_dump_json(include=chosen) for view in views)
 
 

@@ -19,7 +19,7 @@ from starlette.exceptions import HTTPException
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.pagination import array, chunks
+from vswitchctl.api.pagination import array, chunks, releasing_gil
 from vswitchctl.api.problems import http_problem
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
@@ -101,5 +101,5 @@ def _answer(host: Host, kind: str, path: str, wanted: StatsFilter) -> Response:
     result = host.switch_stats.ryu_stats(dpid, kind, numbers, wanted)
     if not isinstance(result, Iterator):
         return JSONResponse({str(dpid): result})
-    pieces = chain([f'{{"{dpid}":'], array(map(json.dumps, result)), ["}"])
+    pieces = chain([f'{{"{dpid}":'], array(map(json.dumps, releasing_gil(result))), ["}"])
     return StreamingResponse(chunks(pieces), media_type="application/json")
