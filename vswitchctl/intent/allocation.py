@@ -122,16 +122,19 @@ def _allocate(
         used.add(users[name], number)
     local = [name for name, host in users.items() if host != EVERYWHERE]
     everywhere = [name for name, host in users.items() if host == EVERYWHERE]
-    # A stored number that collides stays with the user on the one host.
+    # If two users have the same stored number, the one that needs it on a single host keeps it.
     for name in chain(local, everywhere):
-        number = kept.get(name, -1)
-        if name not in numbers and number in pool.numbers and used.is_free(users[name], number):
+        if name in numbers or name not in kept:
+            continue
+        number = kept[name]
+        if number in pool.numbers and used.is_free(users[name], number):
             numbers[name] = number
             used.add(users[name], number)
     former = {number for number in kept.values() if number in pool.numbers}
 
     def free_numbers(host: str) -> Iterator[int]:
-        candidates = chain((number for number in pool.numbers if number not in former), sorted(former))
+        fresh = (number for number in pool.numbers if number not in former)
+        candidates = chain(fresh, sorted(former))
         return (number for number in candidates if number not in held and used.is_free(host, number))
 
     free = dict[str, Iterator[int]]()
@@ -141,17 +144,19 @@ def _allocate(
         host = users[name]
         if host not in free:
             free[host] = free_numbers(host)
-        numbers[name] = next(free[host], -1)
-        if numbers[name] < 0:
+        new_number = next(free[host], None)
+        if new_number is None:
             raise NoNumberLeft(pool.message.format(name), pool.remedy)
-        used.add(host, numbers[name])
+        numbers[name] = new_number
+        used.add(host, new_number)
     return {name: numbers[name] for name in users}
 
 
 def allocate_tags(topology: Topology, kept: Mapping[str, int], held: Collection[int] = ()) -> dict[str, int]:
     """Allocate a VLAN tag for each network."""
     declared = {name: net.vlan for name, net in topology.networks.items() if net.vlan is not None}
-    return _allocate(_TAGS, dict.fromkeys(topology.networks, EVERYWHERE), kept, (), held, declared)
+    users = dict.fromkeys(topology.networks, EVERYWHERE)
+    return _allocate(_TAGS, users, kept, taken=(), held=held, declared=declared)
 
 
 def allocate_vnis(
@@ -208,15 +213,16 @@ def separate_joined_zones(members: Mapping[str, tuple[JoinedNic, ...]]) -> dict[
     """
     zones = {topology: {nic.zone for nic in nics} for topology, nics in members.items()}
     used = set[int]().union(*zones.values())
-    earlier = set[int]()
+    zones_of_earlier_topologies = set[int]()
     separated = dict(members)
     free = (zone for zone in reversed(ZONES) if zone not in used)
     for topology in sorted(members):
-        replaced = dict(zip(sorted(zones[topology] & earlier), free, strict=False))
+        colliding = sorted(zones[topology] & zones_of_earlier_topologies)
+        replaced = dict(zip(colliding, free, strict=False))
         if replaced:
             nics = members[topology]
             separated[topology] = tuple(nic._replace(zone=replaced.get(nic.zone, nic.zone)) for nic in nics)
-        earlier |= zones[topology]
+        zones_of_earlier_topologies |= zones[topology]
     return separated
 
 
@@ -229,7 +235,7 @@ def allocate_meters(
         "no meter is left for the rate limits of endpoint '{}'",
         f"set rate limits on at most {len(NUMBERS)} interfaces and uplinks of each topology",
     )
-    return _allocate(pool, dict.fromkeys(topology.limited(), EVERYWHERE), kept, (), held)
+    return _allocate(pool, dict.fromkeys(topology.limited(), EVERYWHERE), kept, taken=(), held=held)
 
 
 def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple[int, ...]]:
@@ -304,13 +310,13 @@ def _zone_claims(topology: Topology, zones: Mapping[str, int]) -> Iterable[Resou
 
 def _exit_claims(topology: Topology) -> Iterable[ResourceClaim]:
     """Yield the device, the routes and the ports that each router with `through_host` takes on its host."""
-    for found in find_exits(topology):
-        subnets = dict.fromkeys((*found.public, *found.private))
-        resources = [f"dev:{found.device}"]
+    for host_exit in find_exits(topology):
+        subnets = dict.fromkeys((*host_exit.public, *host_exit.private))
+        resources = [f"dev:{host_exit.device}"]
         resources += [f"subnet:{prefix}" for prefix in subnets]
-        resources += [f"port:{protocol} {ports}" for protocol, ports in found.ports]
+        resources += [f"port:{protocol} {ports}" for protocol, ports in host_exit.ports]
         for resource in resources:
-            yield ResourceClaim(found.host, resource, Section.ROUTERS.id(found.router))
+            yield ResourceClaim(host_exit.host, resource, Section.ROUTERS.id(host_exit.router))
 
 
 def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:

@@ -36,7 +36,7 @@ def _end_last_assignment(topology: str, node: str, moves: Collection[Move]) -> I
 
 
 def assign_node(move: Move, moves: Collection[Move]) -> Iterator[Operation]:
-    """Store the cluster's record `move`, unless the node has other records than `moves` by now."""
+    """Store the cluster's record `move`. The transaction fails if the node's records differ from `moves`."""
     yield from _end_last_assignment(move.topology, move.node, moves)
     yield {"op": "insert", "table": MOVE, "row": move._asdict()}
 
@@ -62,6 +62,8 @@ def assign_joined_vm(
             subjects.update(lock_subjects(row))
     for subject in sorted(subjects):
         yield lock_transfer(topology, subject, domain, new_host)
+    # The notes about a VM are the rows without a network (see `joined_nic_notes.py`). Only the new host's
+    # notes stay, except for its handovers and disputes.
     notes = {"topology": topology, "network": "", "name": domain}
     yield {"op": "delete", "table": MEMBER, "where": [*_where(**notes), ["host", "!=", new_host]]}
     for kind in (HANDOVER, DISPUTE):

@@ -33,14 +33,16 @@ class BasisReader:
         self._same_absent = Steady[Stored]()
         self._same_freed = Steady[tuple[Freed, ...]]()
         self._same_hosts = Steady[Mapping[str, StoredHost]]()
-        self._members: Mapping[str, tuple[JoinedNic, ...]] = {}
+        self._joined_nics: Mapping[str, tuple[JoinedNic, ...]] = {}
         self._same_reservations = Steady[tuple[Reservation, ...]]()
-        self._members_version = (0, 0)
+        self._joined_nics_version = (0, 0)
 
     def __call__(
         self, name: str, stored: Stored | None, rows: Part | None, others: Collection[Part]
     ) -> Basis:
         """Return the basis for a topology. `stored` is None if its `rows` are missing or unreadable.
+
+        `others` holds the rows of all other topologies.
 
         Raises InvalidTopology if a change would erase a key that only a newer release knows.
         """
@@ -50,19 +52,19 @@ class BasisReader:
             stored = numbers_only(rows)
         # Compare the row count too, because no deletions are reported when the database is replaced.
         version = self._idl.member_changes, len(tables[MEMBER].rows)
-        if version != self._members_version:
-            self._members = read_joined_nics(tables)
-            self._members_version = version
+        if version != self._joined_nics_version:
+            self._joined_nics = read_joined_nics(tables)
+            self._joined_nics_version = version
         reservations = read_notes(tables).get(name, NO_NOTES).reservations
         hosts = {row.name: StoredHost(row.name, row.version) for row in tables[HOST].rows.values()}
         unconfirmed = {(row.topology, row.generation) for row in tables[CONFIRMATION].rows.values()}
         return Basis(
-            stored or self._same_absent(absent(name)),
-            self._claims(*[part.parts[CLAIMS] for part in others]),
-            self._same_freed(read_freed(tables)),
-            self._members,
-            self._same_hosts(hosts),
-            self._host,
-            stored is not None and (name, stored.generation) in unconfirmed,
-            self._same_reservations(reservations),
+            stored=stored or self._same_absent(absent(name)),
+            claims=self._claims(*[part.parts[CLAIMS] for part in others]),
+            freed=self._same_freed(read_freed(tables)),
+            joined_nics=self._joined_nics,
+            hosts=self._same_hosts(hosts),
+            receiver=self._host,
+            is_unconfirmed=stored is not None and (name, stored.generation) in unconfirmed,
+            reservations=self._same_reservations(reservations),
         )

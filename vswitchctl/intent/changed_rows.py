@@ -72,25 +72,35 @@ def can_edit_rows(change: ChangeSet, before: Stored, after: Stored) -> bool:
     nodes = change.entities.get("nodes", {})
     links = change.entities.get("links", {})
     for old, new in ((before.zones, after.zones), (before.meters, after.meters)):
-        if old is not new and any(split_end(user).node not in nodes for user, _ in old.items() ^ new.items()):
+        if old is not new and not _renumbers_only(nodes, old, new):
             return False
     if change.is_policy_only:
         return True
-    if len(nodes) != 1 or change.order or change.settings or not change.sections <= {"nodes", "links"}:
+    only_nodes_and_links = change.sections <= {"nodes", "links"} and not change.order and not change.settings
+    if len(nodes) != 1 or not only_nodes_and_links:
         return False
     name, node = next(iter(nodes.items()))
     versions = node, before.topology.nodes.get(name)
     if not all(version is None or isinstance(version, EndpointNode) for version in versions):
         return False
-    own_links = tuple(link for link in change.written("links") if is_of(link, name))
-    own = node_change_set(before.topology, name, node, own_links)
-    return links.keys() <= own.entities["links"].keys() and change.sources.keys() <= own.sources.keys()
+    # The change may touch only the links and the source lines that belong to this node.
+    node_links = tuple(link for link in change.written("links") if is_of(link, name))
+    allowed = node_change_set(before.topology, name, node, node_links)
+    has_only_node_links = links.keys() <= allowed.entities["links"].keys()
+    return has_only_node_links and change.sources.keys() <= allowed.sources.keys()
+
+
+def _renumbers_only(nodes: Collection[str], old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+    """Return whether all interfaces whose number was added, removed or changed belong to `nodes`."""
+    differences = old.items() ^ new.items()
+    return all(split_end(endpoint).node in nodes for endpoint, _ in differences)
 
 
 def edit_rows(old_rows: Part, before: Topology, change: ChangeSet, after: Stored) -> Part:
     """Build only the database rows that a small change affects. Check `can_edit_rows` first."""
     rows = replace(old_rows, parts=dict(old_rows.parts))
     for section in POLICY_SECTIONS:
+        # These ACLs or groups contain an item, such as a rule, that has moved to another line of the file.
         moved = {
             split_entity(path).parent
             for path in change.sources
@@ -117,12 +127,13 @@ def _policy_rows(rows: Part, section: str, changed: Collection[str], after: Stor
     old = rows.parts[section]
     new = dict[Key, Part]()
     for name, entity in getattr(after.topology, section).items():
+        key = (name, 0)  # The number in a key counts the earlier rows with the same name.
         if name not in changed:
-            new[name, 0] = old[name, 0]
+            new[key] = old[key]
             continue
-        new[name, 0] = _entity_rows(COLUMNS[section], name, entity, after.sources)
+        new[key] = _entity_rows(COLUMNS[section], name, entity, after.sources)
         if COLUMNS[section].table is ACL:
-            set_rule_numbers(new[name, 0], after.places.get(name, ()))
+            set_rule_numbers(new[key], after.places.get(name, ()))
     return place_children(new, old)
 
 
@@ -144,6 +155,7 @@ def _with_node(rows: Part, name: str, before: Topology, after: Stored) -> Part:
         node_rows = _entity_rows(NODE_COLUMNS[node.kind], name, node, after.sources)
         for interface in node_rows.parts[INTERFACES].values():
             endpoint = f"{name}:{interface.columns['name']}"
+            # In both columns, 0 means none. Meter numbers start at 0, so they are stored plus 1.
             interface.columns["zone"] = after.zones.get(endpoint, 0)
             interface.columns["meter"] = after.meters.get(endpoint, -1) + 1
         rows = with_child(rows, NODE_COLUMNS[node.kind].column, node_rows)

@@ -64,12 +64,12 @@ class IntentClient:
         """
         self.host = host or socket.gethostname()
         self._address = address
-        replica = IntentIdl(remote, Identity(pki_dir), self.host if only_own else "")
-        replica.locate_servers = locate_servers
-        self._connection = IntentConnection(replica, timeout, on_change, on_arrivals)
+        idl = IntentIdl(remote, Identity(pki_dir), only=self.host if only_own else "")
+        idl.locate_servers = locate_servers
+        self._connection = IntentConnection(idl, timeout, on_change, on_arrivals)
         if on_transaction is not None:
             self._connection.on_transaction = on_transaction
-        self._replica = Replica(replica, self.host)
+        self._replica = Replica(idl, self.host)
         self._replica.takeovers.wake_after = self._read_again_after
         self._timer: threading.Timer | None = None
         self._wake_times: list[float] = []
@@ -115,8 +115,11 @@ class IntentClient:
     @property
     def cut_off(self) -> bool:
         """Return whether the client has no connection to an up-to-date database server."""
-        replica = self._connection.idl
-        return not (self.connected or (replica.half and replica.is_connected()))
+        if self.connected:
+            return False
+        idl = self._connection.idl
+        awaits_requested_rows = idl.half and idl.is_connected()
+        return not awaits_requested_rows
 
     @property
     def is_downloading(self) -> bool:

@@ -105,7 +105,8 @@ LEARNED = optional_with_default(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
 """The codec for the name of an uplink's physical LAN.
 
-Uplinks could not share a LAN before schema 1.21, so older rows decode to SEPARATE (an unshared LAN).
+None is stored as ''. The column is empty only in rows from before schema 1.21. Uplinks could not share a LAN
+then, so those rows decode to SEPARATE (an unshared LAN).
 """
 
 
@@ -128,6 +129,7 @@ def _decode_directions(column: Any) -> Any:
         return None
     if "=" not in column[0]:
         return column[0]
+    # A limit may contain spaces, so it ends only at ' out=' or at the end of the text.
     return dict(re.findall(r"(in|out)=(.+?)(?= out=|$)", column[0]))
 
 

@@ -9,7 +9,10 @@ from vswitchctl.errors import Outdated
 
 
 def refuse_outdated(name: str, expected: int | None, generation: int) -> None:
-    """Raise Outdated if the topology is not at the `expected` generation. None accepts any generation."""
+    """Raise Outdated if the topology is not at the `expected` generation. None accepts any generation.
+
+    `generation` is the current generation, or 0 if the topology does not exist.
+    """
     if expected in (None, generation):
         return
     if generation:

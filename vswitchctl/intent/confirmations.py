@@ -110,6 +110,7 @@ def start_confirmation_operations(
 
     If an earlier change (`waiting`) is still unconfirmed, the new timer covers both changes.
     """
+    # `back` is the generation that a rollback restores, or 0 if the rollback destroys the topology.
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:
         refuse_unconfirmed(waiting)  # The history is too short to roll back one more change.

@@ -108,8 +108,8 @@ class IntentIdl(ReplicaIdl):
         self.arrivals_touched = False
         self.member_changes = 0
         self.half = False
-        self._cluster: frozenset[Any] = frozenset()
-        self._was_whole = False
+        self._cluster_ids: frozenset[Any] = frozenset()
+        self._was_loaded = False
         self._scope = Scope(self, only) if only else None
         self.report_lost = False
         self.reporting_host = ""
@@ -137,13 +137,14 @@ class IntentIdl(ReplicaIdl):
             self.unread = True
         if table in NON_INTENT_TABLES or (updates is not None and set(updates._data) <= STATUS_COLUMNS):
             return
-        columns = None if updates is None else set(updates._data)
-        before = self.touched.get(row.uuid, columns)
-        self.rewritten |= columns is not None and before is None
-        if columns is None or before is None:
+        if updates is None:  # The row was added or deleted.
             self.touched[row.uuid] = None
         else:
-            self.touched[row.uuid] = columns | before
+            earlier_columns = self.touched.get(row.uuid, set())
+            if earlier_columns is None:
+                self.rewritten = True
+            else:
+                self.touched[row.uuid] = earlier_columns.union(updates._data)
         self.announced = False
         self.unread = True
 
@@ -159,10 +160,10 @@ class IntentIdl(ReplicaIdl):
         self._follow_cluster()
         if self.state == idl.Idl.IDL_S_MONITORING:
             self.half = self._scope is not None and self._scope.follow()
-            self._was_whole |= not self.half
+            self._was_loaded |= not self.half
         else:
             self.unsaved.note_all()  # After a reconnect, the server can replace all rows without events.
-        if self.restored and self._was_whole:
+        if self.restored and self._was_loaded:
             self.restored = False
             self.announced = False
             self.unread = True
@@ -180,8 +181,9 @@ class IntentIdl(ReplicaIdl):
     def _choose_probe_interval(self) -> int:
         """Return the inactivity probe interval in milliseconds, or 0 if the connection needs no probes."""
         if self._session.get_num_of_remotes() == 1:
-            # While a standalone server hangs, nobody can write. A member's copy becomes outdated instead.
-            is_standalone = self.remote.startswith(UNIX) and not self._cluster
+            # A standalone server needs no probes, because nothing changes while it hangs. If the server of a
+            # cluster member hangs, the other members go on writing, and this replica becomes outdated.
+            is_standalone = self.remote.startswith(UNIX) and not self._cluster_ids
             return 0 if is_standalone else LONG_PROBE_INTERVAL_MS
         return LONG_PROBE_INTERVAL_MS if self.is_downloading else PROBE_INTERVAL_MS
 
@@ -210,8 +212,8 @@ class IntentIdl(ReplicaIdl):
         for row in rows:
             if row.name == DATABASE:
                 cluster = cluster.union(row.cid)
-        if cluster and cluster != self._cluster:
-            self._cluster = cluster
+        if cluster and cluster != self._cluster_ids:
+            self._cluster_ids = cluster
             self._min_index = 0
 
     @property
@@ -221,8 +223,8 @@ class IntentIdl(ReplicaIdl):
         The ID is the UUID for a cluster, the address for an OVSDB relay, and '' for a local standalone
         database.
         """
-        if self._cluster:
-            return str(next(iter(self._cluster)))
+        if self._cluster_ids:
+            return str(next(iter(self._cluster_ids)))
         return "" if self.server.startswith(UNIX) else self.server
 
     @property
@@ -232,7 +234,7 @@ class IntentIdl(ReplicaIdl):
 
     def has_ever_connected(self) -> bool:
         """Return whether the replica has been loaded completely at least once."""
-        return self._was_whole
+        return self._was_loaded
 
     def take_touched(self) -> dict[Any, set[str] | None]:
         """Return the rows that changed since the last call. The caller must hold the connection's lock."""
@@ -261,7 +263,7 @@ class IntentConnection(Client):
         on_arrivals: Callable[[], None] | None = None,
     ) -> None:
         super().__init__(replica, timeout, "the intent database")
-        self.on_transaction: TransactionCallback = lambda seconds, done: None
+        self.on_transaction: TransactionCallback = lambda seconds, succeeded: None
         self.on_change = on_change
         self.on_arrivals = on_arrivals
         self._topologies: set[Any] = set()
@@ -281,16 +283,16 @@ class IntentConnection(Client):
         Larger commands get a longer timeout. A failed transaction raises Unreachable, Conflict or ApplyError.
         """
         started = time.monotonic()
-        done = False
+        succeeded = False
         try:
             timeout = self.timeout + scaled(command.entities // ENTITIES_PER_SECOND)
             _WriteIntentCommand(DatabaseApi(self), command).execute(
                 check_error=True, log_errors=False, timeout=timeout
             )
-            done = True
+            succeeded = True
             return command.result
         finally:
-            self.on_transaction(time.monotonic() - started, done)
+            self.on_transaction(time.monotonic() - started, succeeded)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
         """Yield the callbacks to run after the latest database update.
@@ -397,7 +399,7 @@ class IntentConnection(Client):
 
         Temporary errors are returned, so that the caller can retry. Permanent errors are raised.
         """
-        if txn.commit() != txn.ERROR:
+        if txn.commit() != txn.ERROR:  # For a finished transaction, `commit` only returns the status.
             return ApplyError("another client changed the intent database at the same time", "try again")
         try:
             error = json.loads(txn.get_error())

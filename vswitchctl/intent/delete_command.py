@@ -79,7 +79,10 @@ class DeleteTopologyCommand(UserWrite):
         waiting = unconfirmed_at(tables, name, generation)
         if self._unconfirmed:
             require_unconfirmed(waiting, name)
-        known = {*read_histories(tables), *(row.name for row in tables[TOPOLOGY.name].rows.values())}
+        known_topologies = {
+            *read_histories(tables),
+            *(row.name for row in tables[TOPOLOGY.name].rows.values()),
+        }
         of_topology = ["topology", "==", name]
         of_cluster = [of_topology, ["host", "==", CLUSTER]]
         operations = [
@@ -87,33 +90,35 @@ class DeleteTopologyCommand(UserWrite):
             revision_guard(part),
             {"op": "delete", "table": TOPOLOGY.name, "where": [["_uuid", "==", ["uuid", str(part.row)]]]},
             {"op": "delete", "table": APPLIED, "where": [of_topology]},
-            {"op": "delete", "table": MOVE, "where": [of_topology, ["host", "==", CLUSTER]]},
+            {"op": "delete", "table": MOVE, "where": of_cluster},
+            # In a note, the column `problem` holds the kind, and `portgroup` holds a reservation's tenant.
             {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["problem", "!=", RESERVATION]]},
             # A reservation without a tenant must not pass to the next topology of this name.
             {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["portgroup", "==", ""]]},
-            *delete_orphans(tables, known),
+            *delete_orphans(tables, known_topologies),
         ]
         hosts = reporting_hosts(tables, name) - {self._host}
         if stored is not None:
             operations += reserve_displaced(tables, stored, None, next_generation(generation, past))
             freed = travelling_numbers(stored)
             operations += freed_operations(tables, stored, freed, next_generation(generation, past))
-            # This host follows its own removal without a report, but the freed numbers wait for all hosts.
+            # This host needs no report to follow its own removal. It is included only if numbers were freed,
+            # because they stay blocked until every host has reported the removal.
             hosts |= stored.hosts if freed else stored.hosts - {self._host}
         operations += await_removal(self._replica, name, hosts, generation)
         form = form_of(stored.topology, stored.sources) if stored is not None else Form()
-        ended = find_ended_tokens(tables, name, ())
-        operations += ended.operations()
+        ended_tokens = find_ended_tokens(tables, name, ())
+        operations += ended_tokens.operations()
         contents = describe_contents(form.get("topology", {}))
         step = Step(
-            self._name,
-            generation if stored is not None else 0,
-            next_generation(generation, past),
-            "destroy",
-            ended.added_to(f"{unconfirmed_prefix(self._unconfirmed)}{contents}"),
-            self._host,
-            self._by,
-            create_patch(Form(), form),
+            topology=name,
+            before=generation if stored is not None else 0,
+            number=next_generation(generation, past),
+            kind="destroy",
+            summary=ended_tokens.added_to(f"{unconfirmed_prefix(self._unconfirmed)}{contents}"),
+            host=self._host,
+            by=self._by,
+            back=create_patch(Form(), form),
         )
         operations += add_generation_operations(step, past)
         operations += prune_history_operations(tables, MAX_DESTROYED_HISTORIES - 1)

@@ -18,11 +18,13 @@ from vswitchctl.intent.tables import Table
 def keys_without_column(table: Table) -> dict[str, Any]:
     """Return the fields of a table's pydantic model that have no database column.
 
-    Fields of nested models are included. The result can be passed to `model_dump(include=...)`.
+    The result can be passed to `model_dump(include=...)`. It maps a field to True if the whole field lacks a
+    column, and otherwise to the fields of its nested model that lack one.
     """
     stored_elsewhere = {*table.constant, *table.in_parent, *(held.attribute for held in table.holds)}
     keys: dict[str, Any] = {}
-    for name, field in table.model.model_fields.items() if table.model else ():
+    fields = table.model.model_fields if table.model else {}
+    for name, field in fields.items():
         codec = table.columns.get(name)
         if codec is None and name not in stored_elsewhere:
             keys[name] = True
@@ -41,6 +43,7 @@ def encode_extra_keys(table: Table, entity: BaseModel) -> str:
     if not keys:
         return ""
     values = entity.model_dump(mode="json", include=keys, exclude_defaults=True)
+    # Leave out a nested model that has nothing to store here.
     values = {name: value for name, value in values.items() if value or keys[name] is True}
     return json.dumps(values, ensure_ascii=False, separators=(",", ":")) if values else ""
 

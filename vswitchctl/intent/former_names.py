@@ -50,6 +50,7 @@ def choose_name(rows: Rows, others: Set[str], name: str) -> str:
     in_use = set[str]()
     for row in rows[TOPOLOGY.name].values():
         in_use |= hosts_of(row)
+    # The names in topology files have priority, because they cannot be changed here.
     for used in (listed_names(rows), in_use):
         if name in used:
             return name
@@ -80,7 +81,7 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
     """Move the topologies without a `hosts` key from the former names to `name`."""
     adoption = Adoption()
     claims = rows[CLAIM.name]
-    taken = {row["device"]: row["topology"] for row in claims.values() if row["host"] == name}
+    topology_by_device = {row["device"]: row["topology"] for row in claims.values() if row["host"] == name}
     for uuid, row in sorted(rows[TOPOLOGY.name].items(), key=lambda item: str(item[1]["name"])):
         topology = row["name"]
         home = row["home"]
@@ -96,12 +97,15 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
             if home in former:
                 adoption.changes[TOPOLOGY.name, uuid] = {"home": name}
         elif home in former:
-            own = {
-                key: claims[key]["device"]
-                for _, key in elements(row["claims"])
-                if claims[key]["host"] == home
+            device_by_claim = {
+                claim_uuid: claims[claim_uuid]["device"]
+                for _, claim_uuid in elements(row["claims"])
+                if claims[claim_uuid]["host"] == home
             }
-            rivals = sorted({taken[device] for device in own.values() if device in taken})
+            devices = device_by_claim.values()
+            rivals = sorted(
+                {topology_by_device[device] for device in devices if device in topology_by_device}
+            )
             if rivals:
                 adoption.problems.append(
                     f"topology '{topology}' does not run, because it was applied when this host was called "
@@ -109,9 +113,9 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
                     f"Apply the file of '{topology}' again, or destroy that topology"
                 )
                 continue
-            taken |= dict.fromkeys(own.values(), topology)
+            topology_by_device |= dict.fromkeys(devices, topology)
             adoption.changes[TOPOLOGY.name, uuid] = {"home": name, "on": name}
-            adoption.changes |= {(CLAIM.name, key): {"host": name} for key in own}
+            adoption.changes |= {(CLAIM.name, claim_uuid): {"host": name} for claim_uuid in device_by_claim}
     return adoption
 
 

@@ -116,12 +116,12 @@ def _with_lagging_hosts(tables: Any) -> Iterator[tuple[Any, tuple[str, ...]]]:
         progress = _read_progress(tables)
         for row in sorted(rows, key=lambda row: (row.topology, row.generation)):
             hosts = sorted(registered.intersection(row.hosts))
-            needed = row.generation
-            yield row, tuple(host for host in hosts if progress.get((row.topology, host), needed) < needed)
+            involved = [host for host in hosts if (row.topology, host) in progress]
+            yield row, tuple(host for host in involved if progress[row.topology, host] < row.generation)
 
 
 def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
-    """Map (topology, host) to a generation below which the host has nothing left.
+    """Map (topology, host) to the oldest generation that the host may still run, or to 0 if that is unknown.
 
     A host that has removed its part of a topology has no entry (see `await_removal`).
     """
@@ -135,6 +135,7 @@ def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
     for row in tables[APPLIED].rows.values():
         report = read_columns(row, ("topology", "host", "generation", "status"))
         name, host, generation, status = report.values()
+        after_reboot = confirmed.get(name, generation)
         is_applied = status == Status.IN_SYNC.value
-        progress[name, host] = min(generation, confirmed.get(name, generation)) if is_applied else 0
+        progress[name, host] = min(generation, after_reboot) if is_applied else 0
     return progress

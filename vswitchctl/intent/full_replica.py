@@ -47,7 +47,7 @@ class FullReplica:
 
         `own` is the replica of this host's topologies. Each write waits until it is visible in that replica.
         """
-        self._own = own
+        self._host_replica = own
         self._connect = connect
         self._idle = idle
         self._lock = threading.Lock()
@@ -59,7 +59,7 @@ class FullReplica:
 
     @property
     def connected(self) -> bool:
-        return self._own.connected
+        return self._host_replica.connected
 
     @property
     def open(self) -> bool:
@@ -70,11 +70,11 @@ class FullReplica:
         """Forward calls of methods that this class does not define to the replica of the whole database."""
         if name.startswith("_"):
             raise AttributeError(name)
-        replica = self._known if name in READ_METHODS else self._use_full_replica
+        use_replica = self._use_available_replica if name in READ_METHODS else self._use_full_replica
 
-        def call(*given: object, **named: object) -> Any:
-            with replica() as database:
-                return getattr(database, name)(*given, **named)
+        def call(*args: object, **kwargs: object) -> Any:
+            with use_replica() as database:
+                return getattr(database, name)(*args, **kwargs)
 
         return call
 
@@ -82,8 +82,8 @@ class FullReplica:
         """Store a change, and wait until it reaches the local replica, from which this host is configured."""
         with self._use_full_replica() as database:
             stored = database.commit(request)
-        if stored.concerns(self._own.host):
-            self._own.wait_until(
+        if stored.concerns(self._host_replica.host):
+            self._host_replica.wait_until(
                 lambda replicated: replicated is not None and replicated.generation >= stored.generation,
                 stored.topology.name,
                 REPLICATION_TIMEOUT,
@@ -91,10 +91,10 @@ class FullReplica:
         return stored
 
     def maintenance(self) -> frozenset[str]:
-        return self._own.maintenance()
+        return self._host_replica.maintenance()
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
-        return self._own.unconfirmed()
+        return self._host_replica.unconfirmed()
 
     def delete(
         self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False
@@ -102,7 +102,7 @@ class FullReplica:
         with self._use_full_replica() as database:
             deleted = database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
         generation = deleted.generation if deleted is not None else 0
-        self._own.wait_until(
+        self._host_replica.wait_until(
             lambda replicated: replicated is None or replicated.generation > generation,
             name,
             REPLICATION_TIMEOUT,
@@ -110,11 +110,13 @@ class FullReplica:
         return deleted
 
     def hosts(self) -> Mapping[str, StoredHost]:
-        with self._known() as database:
+        with self._use_available_replica() as database:
             hosts = dict(database.hosts())
         # Take this host's database ID from its own replica, as the full replica may use another server.
-        if self._own.host in hosts:
-            hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
+        if self._host_replica.host in hosts:
+            hosts[self._host_replica.host] = replace(
+                hosts[self._host_replica.host], database=self._host_replica.followed
+            )
         return hosts
 
     def close(self) -> None:
@@ -129,10 +131,10 @@ class FullReplica:
             database.close()
 
     @contextmanager
-    def _known(self) -> Iterator[IntentDatabase]:
+    def _use_available_replica(self) -> Iterator[IntentDatabase]:
         """Yield a client for the whole database, or for this host's cached data during an outage."""
         with self._use_full_replica() as database:
-            yield self._own if self._own.cut_off and not database.loaded else database
+            yield self._host_replica if self._host_replica.cut_off and not database.loaded else database
 
     @contextmanager
     def _use_full_replica(self) -> Iterator[IntentDatabase]:
@@ -148,7 +150,7 @@ class FullReplica:
             database = self._full_replica
             self._users += 1
         try:
-            if not self._own.cut_off:
+            if not self._host_replica.cut_off:
                 database.wait_loaded(LOAD_TIMEOUT)
             yield database
         finally:

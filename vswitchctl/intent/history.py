@@ -81,7 +81,7 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
         data["links"] = dict(zip(named_entities(topology, "links"), data["links"], strict=True))
     for node in data.get("nodes", {}).values():
         if node["kind"] == "uplink":
-            node.setdefault("lan", "")
+            node.setdefault("lan", "")  # A missing key would mark an uplink from before schema 1.21.
     return {"topology": data, "sources": dict(sources)}
 
 
@@ -118,13 +118,15 @@ def _reduced_form(
 ) -> Form:
     empty = Topology(name=topology.name)
     settings = {key: getattr(topology, key) for key in change.settings}
-    form = form_of(empty.model_copy(update=settings), {path: line for path, line in sources.items() if line})
+    known_sources = {path: line for path, line in sources.items() if line}
+    form = form_of(empty.model_copy(update=settings), known_sources)
     for section in change.sections:
         entities = named_entities(topology, section)
         if not entities:
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
-        dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
+        only_changed = ChangeSet({section: changed}).applied(empty)
+        dumped = form_of(only_changed, {})["topology"].get(section, {})
         # To record the order of the objects, add each unchanged object with the dummy value True.
         # Dummy values are equal in the old and new version, so they never appear in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
@@ -150,7 +152,10 @@ def _with_lan(node: Form) -> Form:
 
     An uplink stored before database schema 1.21 has no `lan` setting, and is treated as having its own LAN.
     """
-    return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
+    if node["kind"] != "uplink":
+        return node
+    lan = node.get("lan", SEPARATE)
+    return {**node, "lan": lan or None}  # `form_of` stores None as ''.
 
 
 def create_patch(source: Form, target: Form) -> Patch:
@@ -238,11 +243,13 @@ def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> 
 
     The updated patch also restores the old source locations. `before` is the topology before the edit.
     """
-    if former["merge"].get("sources", {}) is None:
+    former_sources = former["merge"].get("sources", {})
+    if former_sources is None:  # The patch deletes all locations anyway.
         return former
     old_sources = _old_sources(change, before)
     sources = {path: line or None for path, line in old_sources.items() if line != change.sources[path]}
-    return {**former, "merge": {**former["merge"], "sources": sources | former["merge"].get("sources", {})}}
+    merge = {**former["merge"], "sources": sources | former_sources}
+    return {**former, "merge": merge}
 
 
 def encode_patch(patch: Patch) -> str:
@@ -319,5 +326,6 @@ def entity_summary(change: ChangeSet, before: Topology) -> str:
         action = "changed"
     else:
         action = "added"
+    # An ACL is a tuple of rules.
     rules = f" ({counted(len(entity), 'rule')})" if isinstance(entity, tuple) else ""
     return f"{NOUNS[section]} {name} {action}{rules}"

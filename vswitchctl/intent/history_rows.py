@@ -147,13 +147,21 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
     """
     now = time.time_ns() // 1_000_000
     new_generation = _insert(
-        NEW_GENERATION, step.number, now, step.kind, step.summary, step.host, "", step.by
+        NEW_GENERATION,
+        step.number,
+        when=now,
+        kind=step.kind,
+        summary=step.summary,
+        host=step.host,
+        by=step.by,
     )
     is_continuous = past is not None and past.fits(step.before)
     inserts = [new_generation]
     if not is_continuous and step.before:
+        # The history lacks the previous version, so add a placeholder to which the user can roll back.
+        back = encode_patch(step.back)
         inserts.append(
-            _insert("former", step.before, 0, "apply", UNKNOWN_SUMMARY, "", encode_patch(step.back))
+            _insert("former", step.before, when=0, kind="apply", summary=UNKNOWN_SUMMARY, back=back)
         )
     refs = [["named-uuid", operation["uuid-name"]] for operation in inserts]
     columns = {"latest": step.number, "destroyed": now if step.kind == "destroy" else 0}
@@ -168,18 +176,18 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
             _row_operation(past.row, HISTORY, "update", row={**columns, "generations": ["set", refs]}),
         ]
     mutations = [["generations", "insert", ["set", refs]]]
-    expired = list(past.rows)[: max(0, len(past.rows) + 1 - MAX_GENERATIONS)]
-    handover: list[Operation] = []
+    surplus = max(0, len(past.rows) + 1 - MAX_GENERATIONS)
+    expired = list(past.rows)[:surplus]
+    preserve_text: list[Operation] = []
     if expired:
-        deleted, handover = _expire(past, expired)
+        deleted, preserve_text = _expire(past, expired)
         mutations.append(["generations", "delete", ["set", [_uuid(row) for row in deleted]]])
+    previous_row = past.rows[step.before or past.latest]
     return [
         *guard,
         *inserts,
-        *handover,
-        _row_operation(
-            past.rows[step.before or past.latest], GENERATION, "update", row={"back": encode_patch(step.back)}
-        ),
+        *preserve_text,
+        _row_operation(previous_row, GENERATION, "update", row={"back": encode_patch(step.back)}),
         _row_operation(past.row, HISTORY, "update", row=columns),
         _row_operation(past.row, HISTORY, "mutate", mutations=mutations),
     ]
@@ -192,14 +200,14 @@ def _expire(past: StoredHistory, numbers: list[int]) -> tuple[list[Any], list[Op
     the row of the oldest remaining generation, so that the text is neither read nor written.
     """
     rows = [past.rows[number] for number in numbers]
-    heir = past.rows.get(numbers[-1] + 1)
-    holder = None if heir is None else past.last_text_row(heir.number)
-    if heir is None or holder is None or holder is heir or not holder.text_size:
+    oldest_kept = past.rows.get(numbers[-1] + 1)
+    text_row = None if oldest_kept is None else past.last_text_row(oldest_kept.number)
+    if oldest_kept is None or text_row is None or text_row is oldest_kept or not text_row.text_size:
         return rows, []
     names = ("number", "time", "kind", "summary", "host", "by", "back")
-    columns = {name: getattr(heir, name) for name in names} | {"text_digest": ""}
-    deleted = [row for row in (*rows, heir) if row is not holder]
-    return deleted, [_row_operation(holder, GENERATION, "update", row=columns)]
+    columns = {name: getattr(oldest_kept, name) for name in names} | {"text_digest": ""}
+    deleted = [row for row in (*rows, oldest_kept) if row is not text_row]
+    return deleted, [_row_operation(text_row, GENERATION, "update", row=columns)]
 
 
 def replace_patch_operations(past: StoredHistory, back: Patch) -> list[Operation]:
@@ -229,7 +237,15 @@ def prune_history_operations(tables: Any, most: int) -> Iterable[Operation]:
 
 
 def _insert(
-    name: str, number: int, when: int, kind: GenerationKind, summary: str, host: str, back: str, by: str = ""
+    name: str,
+    number: int,
+    *,
+    when: int,
+    kind: GenerationKind,
+    summary: str,
+    host: str = "",
+    back: str = "",
+    by: str = "",
 ) -> Operation:
     row = {
         "number": number,

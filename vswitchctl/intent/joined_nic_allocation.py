@@ -74,11 +74,12 @@ class JoinedNicRowBuilder:
         """Prepare to allocate IP addresses, conntrack zones and meter IDs for this host's NICs.
 
         The builder avoids the zones in the set `zones`, and adds each new zone to that set. `reported` lists
-        the NICs of all hosts. If two of them conflict, the earlier NIC wins.
+        the NICs of all hosts. If two of them conflict, the earlier NIC wins. `known` holds earlier rows of
+        this host, which the database may have lost. `nics` are the NICs that this host has now.
         """
         self._host = host
         self._topology = stored.declared
-        self._stored_rows = reported
+        self._reported_with_removed = reported
         self._quota: AddressQuota | None = None
         local_nics = {(nic.domain, nic.mac) for nic in nics}
         # Leave out the NICs that were removed from this host, to free their IP addresses and meter IDs.
@@ -93,7 +94,7 @@ class JoinedNicRowBuilder:
         self._zones = zones
         self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
         self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
-        self._networks: dict[str, JoinedAddresses] = {}
+        self._address_pools: dict[str, JoinedAddresses] = {}
         self._nic_counts = Counter((nic.network, nic.domain) for nic in nics)
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
         """The addresses that other hosts have locked, by network and domain."""
@@ -106,8 +107,8 @@ class JoinedNicRowBuilder:
         self._generation = generation
 
     def keep_quota(self, own_locks: Iterable[Note]) -> None:
-        """Refuse new addresses beyond this host's quota, or a member would refuse the whole write."""
-        self._quota = AddressQuota(self._host, self._topology, self._stored_rows, own_locks)
+        """Refuse new addresses beyond this host's quota. The database would refuse the whole write."""
+        self._quota = AddressQuota(self._host, self._topology, self._reported_with_removed, own_locks)
 
     def avoid(self, locks: Iterable[Note]) -> None:
         """Exclude the IP addresses and conntrack zones in `locks` from allocation to other VMs."""
@@ -128,30 +129,43 @@ class JoinedNicRowBuilder:
         former_rows = self._former[nic.domain, nic.mac]
         own_row = self._find_own_row(former_rows)
         former = own_row or next(iter(former_rows), None)
-        ip, problem = self._addresses(nic, former)
+        ip, problem = self._allocate_addresses(nic, former)
         if self._quota is not None:
             exceeded = self._quota.take(nic.network, ip.split())
             if exceeded:
-                self._network(nic.network).release((nic.domain, nic.mac), ip.split())
+                self._address_pool(nic.network).release((nic.domain, nic.mac), ip.split())
                 ip = ""
                 problem = exceeded
         if former is not None:
             zone = former.zone
             meter = former.meter
             since = former.since
-            if own_row is None:
+            if own_row is None:  # The NIC is new on this host, so its row ranks after the earlier rows.
                 since = min(max(row.since for row in former_rows), MAX_SINCE) + 1
         else:
             zone = next(number for number in _candidate_zones(nic.topology) if number not in self._zones)
             meter = next(number for number in reversed(NUMBERS) if number not in self._meters)
+            # Take the next multiple of the stride.
             since = (self._last_since // SINCE_STRIDE + 1) * SINCE_STRIDE
             self._last_since = since
             self._zones.add(zone)
             self._meters.add(meter)
         return JoinedNic(
-            self._host, nic.topology, nic.network, nic.portgroup, nic.domain, nic.name, nic.mac,
-            nic.problem or problem, ip, zone, meter, since, nic.exact_name, self._name_ranks.rank(nic),
-        )  # fmt: skip
+            host=self._host,
+            topology=nic.topology,
+            network=nic.network,
+            portgroup=nic.portgroup,
+            domain=nic.domain,
+            name=nic.name,
+            mac=nic.mac,
+            problem=nic.problem or problem,
+            ip=ip,
+            zone=zone,
+            meter=meter,
+            since=since,
+            exact_name=nic.exact_name,
+            name_rank=self._name_ranks.rank(nic),
+        )
 
     def _find_own_row(self, rows: Iterable[JoinedNic]) -> JoinedNic | None:
         """Return the first of the rows that this host has in the database now."""
@@ -160,13 +174,13 @@ class JoinedNicRowBuilder:
                 return row
         return None
 
-    def _addresses(self, nic: JoiningNic, former: JoinedNic | None) -> tuple[str, str]:
+    def _allocate_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> tuple[str, str]:
         """Allocate the IP addresses of a NIC.
 
         Return (addresses, '') on success and ('', reason) on failure.
         """
         former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
-        pool = self._network(nic.network)
+        pool = self._address_pool(nic.network)
         holder = (nic.domain, nic.mac)
         # A host that the VM has left may still lock its addresses. A lock does not name the NIC, so it can
         # replace a lost row only if the VM has one NIC in the network.
@@ -188,10 +202,10 @@ class JoinedNicRowBuilder:
         finally:
             pool.hold(holder, copies)
 
-    def _network(self, name: str) -> JoinedAddresses:
-        if name not in self._networks:
+    def _address_pool(self, name: str) -> JoinedAddresses:
+        if name not in self._address_pools:
             pool = JoinedAddresses(self._topology, name, self._generation)
-            self._networks[name] = pool
+            self._address_pools[name] = pool
             for member in self._reported:
                 if member.network == name:
                     pool.hold((member.domain, member.mac), member.ip.split())
@@ -199,4 +213,4 @@ class JoinedNicRowBuilder:
                 if network == name:
                     pool.hold((LOCK, domain), locked)
             pool.reserve(self._reservations)
-        return self._networks[name]
+        return self._address_pools[name]

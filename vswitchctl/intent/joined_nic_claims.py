@@ -98,8 +98,10 @@ class TakeoverClock:
         would interrupt a VM that has already been taken over.
         """
         if takeover not in self._due:
-            if self._previous is None or takeover in self._previous:
-                self._due[takeover] = (self._previous or {}).get(takeover, 0.0)
+            if self._previous is None:  # The daemon has just started.
+                self._due[takeover] = 0.0
+            elif takeover in self._previous:
+                self._due[takeover] = self._previous[takeover]
             else:
                 self._due[takeover] = time.monotonic() + TAKEOVER_TIMEOUT
                 self.wake_after(TAKEOVER_TIMEOUT)
@@ -157,11 +159,14 @@ class Claims:
         )
 
     def _find_holder(self, rows: Sequence[JoinedNic]) -> str:
-        since = earliest_since([row for row in rows if self._takes_part(row.host)] or rows)
+        """Return the host that owns a VM, given the rows of all hosts for the VM's NICs."""
+        permitted_rows = [row for row in rows if self._takes_part(row.host)]
+        since = earliest_since(permitted_rows or rows)
         topology = rows[0].topology
         domain = rows[0].domain
         chain = self._notes.chain(domain)
         if not chain or chain[-1] not in since:
+            # The VM has no lock, or its last owner no longer reports it. The lowest number wins.
             if chain:
                 self._report_unused_lock(chain[0], f"{VM} {domain}", rows[0])
             return min(since, key=lambda host: (since[host], host))
@@ -173,6 +178,7 @@ class Claims:
             for host in since
             if since[host] < since[holder]
         }
+        # Each takeover has a lower number than the one before it, so replay them from the highest number.
         for host in sorted(due, key=lambda host: (-since[host], due[host], host)):
             disputed = dispute_note(holder, topology, domain, host, since[host]) in self._notes.all
             if since[host] < since[holder] and not disputed and due[host] <= time.monotonic():
@@ -198,12 +204,16 @@ class Claims:
             original = held.get(row.mac)
             if original is None:
                 self._ignored.add(row)
-            is_copy = original is not None and (row.nic, row.ip) == (original.nic, original.ip)
-            may_migrate = is_copy and original is not None and row.since > original.since
+            # The destination of a migration writes a copy of the holder's row, with a higher number.
+            may_migrate = (
+                original is not None
+                and (row.nic, row.ip) == (original.nic, original.ip)
+                and row.since > original.since
+            )
             self._refuse(
                 row,
                 f"the VM belongs to host '{holder}', and that host has not handed the VM over",
-                may_migrate,
+                temporary=may_migrate,
             )
 
     def _destinations(self, row: JoinedNic) -> set[str]:
@@ -227,7 +237,8 @@ class Claims:
             if kind == VM:
                 continue
             others = [row for row in rows if row.domain != lock.domain]
-            if len(others) < len(rows):
+            is_used_by_locking_vm = len(others) < len(rows)
+            if is_used_by_locking_vm:
                 for row in others:
                     self._penalties[row] += _PENALTIES[kind]
             elif kind in (MAC, ADDRESS) and lock.host != rows[0].host:
@@ -268,6 +279,7 @@ class Claims:
 
 def earliest_since(rows: Iterable[JoinedNic]) -> dict[str, int]:
     """Map each host to the lowest sequence number (`since`) among the VM NICs that it reports."""
+    # The last row of each host overwrites the others.
     return {row.host: row.since for row in sorted(rows, key=attrgetter("since"), reverse=True)}
 
 
@@ -306,13 +318,10 @@ def _validation_error(row: JoinedNic) -> str:
         node = Vm(kind="vm", tenant="any", domain=row.domain, interfaces={row.mac: interface})
     except ValidationError as error:
         return f"the NIC's record in the intent database is invalid: {error.errors()[0]['msg']}"
+    as_stored = row.domain, (row.mac,), addresses, row.name
     as_parsed = node.domain, node.nics, interface.ip, node_name(row.name)
-    is_named = not row.exact_name or node_name(row.exact_name) == row.name
-    if (
-        as_parsed != (row.domain, (row.mac,), addresses, row.name)
-        or interface.chosen is not None
-        or not is_named
-    ):
+    names_agree = not row.exact_name or node_name(row.exact_name) == row.name
+    if as_parsed != as_stored or interface.chosen is not None or not names_agree:
         return (
             "the NIC's record in the intent database is invalid: the name, the MAC address or an IP "
             "address is not in standard form"

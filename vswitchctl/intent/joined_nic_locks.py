@@ -54,9 +54,11 @@ class OwnNotes:
             hosts = {row.host for row in rows}
             if self.host not in chain:
                 continue
-            if self.host == chain[-1] and self.host not in hosts:
+            owner = chain[-1]
+            if self.host == owner and self.host not in hosts:
                 yield handover_note(self.host, self.topology, domain, self._successor(domain, hosts))
-            elif self.host != chain[-1] and chain[-1] in hosts:
+            elif self.host != owner and owner in hosts:
+                # The earlier handover stays, because it is a link in the chain that leads to the owner.
                 yield handover_note(
                     self.host, self.topology, domain, self.notes.successors[self.host, domain]
                 )
@@ -83,16 +85,19 @@ class OwnNotes:
         new_locks = dict[str, Note]()
         seen = set[str]()
         for row in self.claims.rows:
-            holds = row.host == self.host == self.claims.holders[row.domain]
-            retains = row.host == self.host or row.domain in handovers
+            may_acquire = row.host == self.host == self.claims.holders[row.domain]
+            may_retain = row.host == self.host or row.domain in handovers
             subjects = lock_subjects(row)
-            for subject in subjects if retains else ():
+            if not may_retain:
+                seen.update(subjects)
+                continue
+            for subject in subjects:
                 existing = self.notes.locks.get(subject)
                 if existing is not None and existing.host != self.host:
                     continue
                 if existing is not None and existing.domain == row.domain and not existing.other_host:
                     retained_locks[subject] = existing
-                elif holds and subject not in seen:
+                elif may_acquire and subject not in seen:
                     new_locks[subject] = Note(self.host, self.topology, LOCK, subject, row.domain)
             seen.update(subjects)
         return (new_locks | retained_locks).values()
@@ -104,7 +109,8 @@ class OwnNotes:
         have a VM that it does not own yet.
 
         While the VM is active here, this host also disputes newer rows, for as long as they exist. Such a row
-        was left by a host from which the VM has returned, and must not be taken for a cold move later.
+        was left by a host from which the VM has returned, and must not later look as if the stopped VM had
+        been moved to that host.
         """
         for domain, rows in self.claims.by_domain.items():
             if len(rows) == 1:

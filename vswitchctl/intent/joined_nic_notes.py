@@ -72,7 +72,10 @@ class Note(NamedTuple):
     since: int = 0
 
     def insertion(self) -> Operation:
-        """Return the OVSDB operation that inserts this VM ownership record."""
+        """Return the OVSDB operation that inserts this VM ownership record.
+
+        The table's columns are named for NICs, so their names do not describe what a note stores in them.
+        """
         row = {
             "host": self.host, "topology": self.topology, "problem": self.kind, "name": self.domain,
             "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host, "since": self.since,
@@ -120,19 +123,21 @@ def reservation_note(topology: str, reservation: Reservation) -> Note:
     """Return the record that stores a reservation."""
     subject = " ".join((RESERVATION, reservation.network, reservation.mac, *reservation.addresses))
     return Note(
-        CLUSTER,
-        topology,
-        RESERVATION,
-        subject,
-        reservation.report,
-        reservation.tenant,
-        reservation.generation,
+        host=CLUSTER,
+        topology=topology,
+        kind=RESERVATION,
+        subject=subject,
+        domain=reservation.report,
+        other_host=reservation.tenant,
+        since=reservation.generation,
     )
 
 
 def _decode_reservation(note: Note) -> Reservation:
     _, network, mac, *addresses = note.subject.split()
-    return Reservation(network, mac, tuple(addresses), note.other_host, note.since, note.domain)
+    return Reservation(
+        network, mac, tuple(addresses), tenant=note.other_host, generation=note.since, report=note.domain
+    )
 
 
 class LockSubject(NamedTuple):
@@ -178,7 +183,8 @@ class Notes:
             if note.kind == DISPUTE:
                 self._disputed[note.host, note.domain].add(note.other_host)
         reserving = [note for note in others if note.kind == RESERVATION and note.host == CLUSTER]
-        # A reservation without a generation has the last addresses of a NIC, so it counts as the newest.
+        # Put the newest generation (`since`) first. A reservation without a generation has the last addresses
+        # of a NIC, so it comes before all others.
         reserving.sort(key=lambda note: (note.since > 0, -note.since))
         self.reservations = tuple(map(_decode_reservation, reserving))
 
@@ -220,7 +226,7 @@ def decode_note(row: Any) -> Note | None:
     if kind == LOCK and row.uuid != _lock_id(f"{topology} {subject}"):
         kind = VOID
     since = row.since if kind == RESERVATION else 0
-    return Note(row.host, topology, kind, subject, row.name, row.portgroup, since)
+    return Note(row.host, topology, kind, subject, domain=row.name, other_host=row.portgroup, since=since)
 
 
 def group_notes(notes: Iterable[Note]) -> Mapping[str, Notes]:

@@ -90,13 +90,13 @@ class JoinedNicsCommand(IntentCommand):
     def done(self) -> bool:
         """Return whether this host's rows are up to date. The caller must hold the connection's lock."""
         notes = read_notes(self._replica.tables)
-        own = self._own()
+        own = self._stored_rows()
         desired = self._desired(notes)
-        return desired == own and self._desired_notes(desired, notes) == self._own_notes(notes)
+        return desired == own and self._desired_notes(desired, notes) == self._stored_notes(notes)
 
     def run_idl(self, txn: Any) -> None:
         notes = read_notes(self._replica.tables)
-        own = self._own()
+        own = self._stored_rows()
         desired = self._desired(notes)
         outdated = [member for key, member in own.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if own.get(key) != member]
@@ -113,7 +113,7 @@ class JoinedNicsCommand(IntentCommand):
             txn.add_op({"op": "delete", "table": MEMBER, "where": where})
         for member in fresh:
             txn.add_op({"op": "insert", "table": MEMBER, "row": member._asdict()})
-        self._write_notes(txn, self._own_notes(notes), self._desired_notes(desired, notes))
+        self._write_notes(txn, self._stored_notes(notes), self._desired_notes(desired, notes))
 
     def _write_notes(self, txn: Any, own: set[Note], desired: set[Note]) -> None:
         for note in own - desired:
@@ -129,7 +129,7 @@ class JoinedNicsCommand(IntentCommand):
             else:
                 txn.add_op(note.insertion())
 
-    def _own(self) -> Mapping[Key, JoinedNic]:
+    def _stored_rows(self) -> Mapping[Key, JoinedNic]:
         own = {}
         for members in read_joined_nics(self._replica.tables).values():
             for member in members:
@@ -137,7 +137,7 @@ class JoinedNicsCommand(IntentCommand):
                     own[member.domain, member.mac] = member
         return own
 
-    def _own_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
+    def _stored_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
         own = set[Note]()
         for topology_notes in notes.values():
             own.update(note for note in topology_notes.all if note.host == self._host)
@@ -173,12 +173,18 @@ class JoinedNicsCommand(IntentCommand):
             rows += [row for row in desired.values() if row.topology == name]
             if rows and len(stored.hosts) != 1:
                 clock, now = self._clock()
-                own_notes = notes.get(name, NO_NOTES)
-                wanted |= _desired_notes(stored, frozenset(rows), own_notes, clock, now, self._host, running)
+                topology_notes = notes.get(name, NO_NOTES)
+                wanted |= _desired_notes(
+                    stored, frozenset(rows), topology_notes, clock, now, self._host, running
+                )
         return wanted
 
     def _clock(self) -> tuple[TakeoverClock, float | None]:
-        """Return the clock of takeovers with the time, which matters only while a takeover is pending."""
+        """Return the clock of takeovers, and the current time if a takeover is pending.
+
+        The cached functions below take the time as an unused argument, so that their results are not reused
+        while a takeover can become due.
+        """
         clock = self._replica.takeovers
         return clock, None if clock.is_idle else time.monotonic()
 
@@ -243,7 +249,7 @@ def write_joined_nics(command: JoinedNicsCommand, execute: Callable[[JoinedNicsC
             execute(command)
         except ApplyError as error:
             if len(locks) > 1:
-                batches += [locks[::2], locks[1::2]]
+                batches += [locks[::2], locks[1::2]]  # Halve the batch to find the locks that fail.
             else:
                 LOG.warning(
                     "topology '%s': cannot take the lock '%s' in the intent database: %s",

@@ -75,8 +75,10 @@ class LineShifts:
     def excepting(self, written: Mapping[str, str]) -> LineShifts:
         """Return a copy that adds no offset to the newly written 'file:line' locations in `written`."""
         shifts = replace(self, exceptions=self.exceptions.difference(written))
-        inside = {entity for entity, source in written.items() if shifts.current(entity, source) != source}
-        return replace(shifts, exceptions=shifts.exceptions | inside)
+        wrongly_shifted = {
+            entity for entity, source in written.items() if shifts.current(entity, source) != source
+        }
+        return replace(shifts, exceptions=shifts.exceptions | wrongly_shifted)
 
 
 class ShiftedSources(Mapping[str, str]):
@@ -146,6 +148,7 @@ def find_shifts(
     shifts = LineShifts(ranges_by_section)
     if not shifts.ranges:
         return shifts, current
+    # These rows must be rewritten, because the shifts do not lead to their current location.
     written = {
         entity: source
         for entity, source in current.items()
@@ -159,7 +162,8 @@ def find_shifts(
 
 def _ranges(moved: list[tuple[str, int, int]]) -> Iterator[Range]:
     """Merge moved lines into ranges. Each item of `moved` is (file, stored line number, offset)."""
-    for (file, distance), group in groupby(sorted(moved), itemgetter(0, 2)):
+    file_and_distance = itemgetter(0, 2)
+    for (file, distance), group in groupby(sorted(moved), file_and_distance):
         lines = [line for _, line, _ in group]
         if len(lines) >= MIN_RANGE_SIZE:
             yield file, lines[0], lines[-1], distance

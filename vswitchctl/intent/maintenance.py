@@ -1,7 +1,7 @@
 """Store which hosts are in maintenance.
 
-The mode is a row of table Cluster_Record, so only members can set it, and a restore keeps today's modes.
-Release 0.9.0 ignores these rows.
+Each such host has a row in table Cluster_Record. Only members of the cluster can write that table, and
+restoring a backup leaves it unchanged. Release 0.9.0 ignores these rows.
 """
 
 from __future__ import annotations

@@ -92,7 +92,8 @@ def _decode_move(row: Any) -> Move:
 def read_failed_tunnels(tables: Any, topologies: Mapping[str, Topology]) -> Mapping[str, FailedLinks]:
     """Return the pairs of bridges whose tunnel either side has reported as failed, by topology name.
 
-    A report counts only if its host manages one end, or any host could make itself the relay of two others.
+    A report counts only if its host manages one end of the tunnel. Otherwise, a host could divert the traffic
+    between two other hosts through itself.
     """
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
     for row, is_valid in _judge_tunnel_reports(tables, topologies):
@@ -103,13 +104,14 @@ def read_failed_tunnels(tables: Any, topologies: Mapping[str, Topology]) -> Mapp
 
 def read_foreign_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> list[TunnelReport]:
     """Return the reports that `read_failed_tunnels` ignores, except those about deleted nodes."""
-    return sorted(
-        TunnelReport(row.host, row.topology, row.a, row.b)
-        for row, is_valid in _judge_tunnel_reports(tables, topologies)
-        if not is_valid
-        and row.topology in topologies
-        and topologies[row.topology].nodes.keys() >= {row.a, row.b}
-    )
+    reports = []
+    for row, is_valid in _judge_tunnel_reports(tables, topologies):
+        if is_valid or row.topology not in topologies:
+            continue
+        nodes = topologies[row.topology].nodes
+        if row.a in nodes and row.b in nodes:
+            reports.append(TunnelReport(row.host, row.topology, row.a, row.b))
+    return sorted(reports)
 
 
 def _judge_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> Iterator[tuple[Any, bool]]:

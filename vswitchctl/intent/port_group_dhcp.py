@@ -22,7 +22,9 @@ def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
         if group.dhcp is not None
     }
     if settings and columns["dhcp"]:
-        columns["dhcp"] = [json.dumps({**json.loads(columns["dhcp"][0]), _KEY: settings})]
+        # An optional OVSDB column is a list with at most one item.
+        network_settings = json.loads(columns["dhcp"][0])
+        columns["dhcp"] = [json.dumps({**network_settings, _KEY: settings})]
 
 
 def unpack_group_settings(attributes: dict[str, Any]) -> None:
@@ -30,7 +32,8 @@ def unpack_group_settings(attributes: dict[str, Any]) -> None:
     settings = attributes["dhcp"].pop(_KEY, {}) if isinstance(attributes["dhcp"], dict) else {}
     # Copy the current DHCP settings from the network's row into each port group.
     # A cached port group may still have old DHCP settings.
-    attributes["portgroups"] = {
-        name: {**dict(group), "dhcp": settings.get(name)} if name in settings or group.dhcp else group
-        for name, group in attributes["portgroups"].items()
-    }
+    groups = dict(attributes["portgroups"])
+    for name, group in attributes["portgroups"].items():
+        if name in settings or group.dhcp:
+            groups[name] = {**dict(group), "dhcp": settings.get(name)}
+    attributes["portgroups"] = groups

@@ -43,8 +43,10 @@ class Basis:
 
 
 def absent(name: str) -> Stored:
-    """Return the stand-in for a topology that does not exist. A name from a URL may be invalid."""
-    return Stored(Topology(name="absent").model_copy(update={"name": name}), 0, {})
+    """Return the stand-in for a topology that does not exist."""
+    # A name from a URL may be invalid, so it is set with `model_copy`, which does not validate it.
+    topology = Topology(name="absent").model_copy(update={"name": name})
+    return Stored(topology, generation=0, tags={})
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,7 +62,8 @@ class ReassignVmCommand(IntentCommand):
             return []
         guard = guard_column(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node)
         if node in stored.declared.nodes or home == new_host:
-            move = Move(CLUSTER, topology, node, next_move_number(vm_moves, home, base), new_host, base)
+            number = next_move_number(vm_moves, home, base)
+            move = Move(host=CLUSTER, topology=topology, node=node, number=number, to=new_host, base=base)
             return [guard, *assign_node(move, vm_moves)]
         rows = [row for row in read_joined_nics(tables)[topology] if row.domain == vm.domain]
         if all(row.host != new_host for row in rows):  # The new host must first copy the VM's addresses.
@@ -91,12 +92,18 @@ class ReleaseNicsCommand(IntentCommand):
             # The MAC address of a refused NIC may belong to another VM, which must keep its IP addresses.
             if not any(isinstance(vm, Vm) and vm.domain == nic.domain and nic.mac in vm.nics for vm in nodes):
                 continue
-            # A waiting replacement VM has other addresses. Its host writes the deleted row again.
+            # A replacement VM with the same MAC address may already have a row with other IP addresses.
+            # Delete that row too. Its host writes it again, and then gets the reserved addresses.
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
             released[nic.topology].append(nic)
         for topology, nics in released.items():
             for operation in reserve_nics(tables, intent[topology], nics):
                 txn.add_op(operation)
+
+
+def _is_back_home(vm_moves: list[Move], home: str, base: str) -> bool:
+    """Return whether a VM is on its original host, and that host no longer records the VM's departure."""
+    return find_current_host(vm_moves, home, base) == home and all(move.host != home for move in vm_moves)
 
 
 class PruneRecoveriesCommand(IntentCommand):
@@ -126,10 +133,8 @@ class PruneRecoveriesCommand(IntentCommand):
             for move in cluster_moves:
                 home = homes.get(move.node, "")
                 vm_moves = [other for other in all_moves if other.node == move.node]
-                if bases.get(move.node) != move.base or (
-                    find_current_host(vm_moves, home, move.base) == home
-                    and all(other.host != home for other in vm_moves)
-                ):
+                is_moved_by_file = bases.get(move.node) != move.base
+                if is_moved_by_file or _is_back_home(vm_moves, home, move.base):
                     yield delete_rows(MOVE, **move._asdict())
 
     def _used_reservations(self) -> Iterator[Operation]:

@@ -57,6 +57,13 @@ class _Entry:
     - `part` holds the topology's database rows as a tree.
     - `places` maps each row's UUID to its location in the tree.
     - `stored` is the topology object, which is decoded from the rows on first use.
+
+    The other fields are cached steps that are applied to `stored` in this order:
+
+    - `runnable` deals with references to objects that do not exist.
+    - `joined` adds the VMs that joined a network through libvirt.
+    - `claimed` adds the refused claims and the reserved addresses.
+    - `current` applies migrations, failed tunnels and the maintenance of hosts.
     """
 
     part: Part
@@ -88,7 +95,7 @@ class Replica:
         self.handed: LocalHandovers | None = None
         self._shutting_down: frozenset[str] = frozenset()
         self._expected: Part | None = None
-        self._complete = dict[UUID, int]()
+        self._complete_revisions = dict[UUID, int]()
         self._read_basis = BasisReader(idl, host)
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
@@ -97,15 +104,15 @@ class Replica:
         Older releases leave newer columns empty. Pass `whole=True` if the entire topology was written, which
         fills every column. A partial write keeps the previous state.
         """
-        if topology is not None and (whole or self._complete.get(topology) == revision - 1):
-            self._complete[topology] = revision
+        if topology is not None and (whole or self._complete_revisions.get(topology) == revision - 1):
+            self._complete_revisions[topology] = revision
 
     def is_complete(self, part: Part) -> bool:
         """Check whether it is certain that all database columns of a topology have been written.
 
         Older releases of vswitchctl leave the columns that they do not know empty.
         """
-        return part.row is not None and self._complete.get(part.row) == part.columns["revision"]
+        return part.row is not None and self._complete_revisions.get(part.row) == part.columns["revision"]
 
     def known(self) -> Mapping[str, Stored] | None:
         """Return the cached topologies, or None if the cache may be outdated.
@@ -204,7 +211,7 @@ class Replica:
         self._members = _reuse_unchanged(self._members, members)
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
-        reservations = {name: own.reservations for name, own in notes.items()}
+        reservations = {name: topology_notes.reservations for name, topology_notes in notes.items()}
         self._reservations = _reuse_unchanged(self._reservations, reservations)
         self._claims_outdated = False
         self._claims_were_read = True
@@ -367,13 +374,17 @@ def _index_descendants(part: Part, places: dict[UUID, RowLocation]) -> None:
 def _refresh_entry(entry: _Entry, tables: Any, uuid: UUID, touched: ChangedRows) -> _Entry:
     """Return a cache entry in which the changed rows are read again and all other rows are reused."""
     row = tables[TOPOLOGY.name].rows[uuid]
-    if touched.get(uuid, set()) is None:
+    was_added_again = uuid in touched and touched[uuid] is None
+    if was_added_again:
         return _read(row)
+
+    # Mark the path from each changed row up to the root.
     stale: dict[UUID, dict[str, set[Key]]] = {}
     for changed_uuid in touched.keys() & entry.places.keys():
         place = entry.places[changed_uuid]
         while place.above is not None:
-            stale.setdefault(place.above, {}).setdefault(place.column, set()).add(place.key)
+            stale_keys_by_column = stale.setdefault(place.above, {})
+            stale_keys_by_column.setdefault(place.column, set()).add(place.key)
             place = entry.places[place.above]
     refresher = _RowRefresher(tables, entry.places, touched, stale)
     return replace(entry, part=refresher.part(entry.part), stored=None)
@@ -395,7 +406,7 @@ class _RowRefresher:
     def part(self, part: Part) -> Part:
         uuid = cast(UUID, part.row)
         row = self.tables[part.table.name].rows[uuid]
-        changed = self.touched.get(uuid) or set()
+        changed = self._changed_columns(part)
         columns = part.columns | {
             name: getattr(row, name) for name in changed.intersection(_columns(part.table))
         }
@@ -410,11 +421,14 @@ class _RowRefresher:
                 parts[column] = self._refresh_children(part, column, table, keys)
         return part.renewed(columns, parts)
 
+    def _changed_columns(self, part: Part) -> set[str]:
+        return self.touched.get(cast(UUID, part.row)) or set()
+
     def _refresh_children(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
         """Reload the modified rows in a list, such as an ACL's rules, if no row was added or removed."""
         children = dict(part.parts[column])
         ordering = {table.order, table.identity}
-        moved = any((self.touched.get(cast(UUID, children[key].row)) or set()) & ordering for key in keys)
+        moved = any(self._changed_columns(children[key]) & ordering for key in keys)
         for key in keys:
             children[key] = self.part(children[key])
         if not moved:
@@ -467,12 +481,15 @@ class _RowRefresher:
             return None
         added = in_order(table, [read_part(table, row) for row in new_rows])
         removed = cached.values()
+        # The second row with a name has the key (name, 1), which changes if the first row is removed.
         if any(key in former for key in added) or any((name, 1) in former for name, _ in removed):
             return None
         children = former | self._index_children(part, column, added)
         for key in removed:
             self._forget(children.pop(key))
-        order = list(children)[: len(children) - len(added)]
+        # The added rows are at the end of `children`. Sort each of them in among the rows that stay.
+        kept_count = len(children) - len(added)
+        order = list(children)[:kept_count]
         for key, child in added.items():
             _index_descendants(child, self.places)
             insort(order, key, key=lambda key: (children[key].columns[table.order], children[key].row))

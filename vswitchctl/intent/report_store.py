@@ -149,6 +149,7 @@ class ReportStore(IntentClient):
         Raises Unreachable and ApplyError.
         """
         command = JoinedNicsCommand(self._replica, self.host, nics, known, running)
+        # The quota applies only to hosts that reach the database over TLS.
         command.has_quota = self._connection.remote.startswith("ssl:")
         with self._reading():
             done = command.done
@@ -238,11 +239,11 @@ class ReportStore(IntentClient):
         Return None after `timeout` seconds.
         """
 
-        def first() -> MigrationView | None:
+        def find_migration() -> MigrationView | None:
             return next(filter(found, MigrationRows.of(self._replica.tables, host).migrations()), None)
 
         with self._connection.updated:
-            return self._connection.updated.wait_for(first, timeout)
+            return self._connection.updated.wait_for(find_migration, timeout)
 
     def kept_migrations(self) -> tuple[tuple[MigrationView, ...], tuple[Departure, ...]]:
         """Return this host's records of incoming and outgoing migrations. Raises Unreachable."""
@@ -288,14 +289,14 @@ class ReportStore(IntentClient):
 
     def wait_reports(self, topology: str, seen: Mapping[str, Report], timeout: float) -> None:
         """Wait at most `timeout` seconds until the status reports for a topology differ from `seen`."""
-        compared = None
+        last_seqno = None
 
         def have_changed() -> bool:
             # The connection also wakes its waiters for messages that change no row.
-            nonlocal compared
-            previous = compared
-            compared = self._connection.idl.change_seqno
-            return compared != previous and self._reports(topology) != seen
+            nonlocal last_seqno
+            previous = last_seqno
+            last_seqno = self._connection.idl.change_seqno
+            return last_seqno != previous and self._reports(topology) != seen
 
         with self._connection.updated:
             self._connection.updated.wait_for(have_changed, timeout)
@@ -333,11 +334,14 @@ class ReportStore(IntentClient):
             rows = sorted(self._replica.hosts(), key=lambda row: str(row.name))
             return {
                 row.name: StoredHost(
-                    row.name, row.version, row.address, applied[row.name],
-                    self.followed if row.name == self.host else "",
+                    name=row.name,
+                    version=row.version,
+                    address=row.address,
+                    applied=applied[row.name],
+                    database=self.followed if row.name == self.host else "",
                 )
                 for row in rows
-            }  # fmt: skip
+            }
 
     def forget_host(self, name: str) -> None:
         """Delete the registration and all reports of a host.

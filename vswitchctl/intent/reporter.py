@@ -35,7 +35,7 @@ class Reporter:
         self._lock = threading.Lock()
         self._pending: dict[str, Callable[[], None]] = {"host registration": store.register}
         self._written: dict[str, Callable[[], None]] = {}
-        self._failed: frozenset[tuple[str, str, str]] | None = None
+        self._failed_tunnels: frozenset[tuple[str, str, str]] | None = None
         self._last_error = ""
         self._retry_time = 0.0
         self._worker = Worker("intent-reports", self._write_next)
@@ -60,8 +60,8 @@ class Reporter:
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
         """Queue a report of this host's failed tunnels. See `IntentDatabase.report_tunnels`."""
-        if failed != self._failed:
-            self._failed = failed
+        if failed != self._failed_tunnels:
+            self._failed_tunnels = failed
             self._enqueue("tunnels", partial(self._store.report_tunnels, failed))
 
     def keep_migrations(self, came: tuple[MigrationView, ...], left: tuple[Departure, ...]) -> None:
@@ -90,7 +90,7 @@ class Reporter:
         if topology in self._store.read():
             self._store.report(topology, generation, status, reason)
         else:
-            with self._lock:
+            with self._lock:  # The topology is gone, so its report must not be repeated.
                 self._written.pop(f"topology/{topology}", None)
 
     def _write_next(self) -> float | None:

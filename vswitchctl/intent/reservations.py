@@ -39,11 +39,13 @@ def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reserv
 
     `existing` lists the newest reservation first.
     """
-    added = {(one.network, one.mac): one for one in new if one.addresses}
+    added = {
+        (reservation.network, reservation.mac): reservation for reservation in new if reservation.addresses
+    }
     if not added:
         return []
     per_nic = Counter(added.keys())
-    per_tenant = Counter(one.tenant for one in added.values())
+    per_tenant = Counter(reservation.tenant for reservation in added.values())
     operations = []
     for old in existing:
         nic = old.network, old.mac
@@ -53,7 +55,8 @@ def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reserv
         else:
             per_nic[nic] += 1
             per_tenant[old.tenant] += 1
-    return operations + [reservation_note(topology, one).insertion() for one in added.values()]
+    operations += [reservation_note(topology, reservation).insertion() for reservation in added.values()]
+    return operations
 
 
 def _subnets(addresses: Iterable[str]) -> set[Span]:
@@ -68,7 +71,10 @@ def reserve_nics(tables: Any, stored: Stored, nics: Iterable[JoinedNic]) -> list
 
 
 def reserve_displaced(tables: Any, before: Stored, after: Stored | None, generation: int) -> list[Operation]:
-    """Return the operations that reserve the addresses that a change takes away. None means `destroy`."""
+    """Return the operations that reserve the addresses that a change takes away.
+
+    `after` is None if the change destroys the topology.
+    """
     name = before.topology.name
     notes = read_notes(tables).get(name, NO_NOTES)
     nics = Claims(read_joined_nics(tables).get(name, ()), notes, before.hosts, TakeoverClock()).rows
@@ -76,7 +82,8 @@ def reserve_displaced(tables: Any, before: Stored, after: Stored | None, generat
         *_displaced_nics(nics, before, after),
         *_displaced_endpoints(before.topology, after.topology if after else None),
     )
-    return reserve(name, (one._replace(generation=generation) for one in displaced), notes.reservations)
+    new = (reservation._replace(generation=generation) for reservation in displaced)
+    return reserve(name, new, notes.reservations)
 
 
 def _displaced_nics(nics: Iterable[JoinedNic], before: Stored, after: Stored | None) -> Iterator[Reservation]:
@@ -85,17 +92,18 @@ def _displaced_nics(nics: Iterable[JoinedNic], before: Stored, after: Stored | N
     for nic in nics:
         if nic.ip and nic.network in before.topology.networks:
             winners.setdefault((nic.network, nic.mac), nic)
-    declared = set[str]()
+    declared_macs = set[str]()
     if after is not None and winners:
-        declared = set(map(after.topology.endpoint_mac, after.topology.endpoints()))
+        declared_macs = set(map(after.topology.endpoint_mac, after.topology.endpoints()))
     pools: dict[str, NetworkAddresses] = {}
     for nic in winners.values():
         reservation = reservation_of(nic, before.topology)
-        if after is None or nic.mac in declared or not _stays_joined(nic, before, after):
+        if after is None or nic.mac in declared_macs or not _stays_joined(nic, before, after):
             yield reservation
             continue
         if nic.network not in pools:
             pools[nic.network] = NetworkAddresses(after.topology, nic.network)
+        # Make a trial allocation, to find out which of its addresses the NIC can keep.
         try:
             kept = pools[nic.network].choose((nic.domain, nic.mac), nic.mac, reservation.addresses)
         except Conflict:
@@ -114,7 +122,8 @@ def _stays_joined(nic: JoinedNic, before: Stored, after: Stored) -> bool:
 def _displaced_endpoints(before: Topology, after: Topology | None) -> Iterator[Reservation]:
     """Yield the automatic addresses that declared interfaces lose.
 
-    A namespace that is removed from an unchanged network is deleted, whereas a VM still exists in libvirt.
+    A namespace that is removed from an unchanged network gets no reservation, because it is deleted. A
+    removed VM gets one, because it still exists in libvirt.
     """
     for end, interface in before.endpoints().items():
         network = before.networks.get(interface.network)
@@ -144,13 +153,13 @@ def delete_orphans(tables: Any, known: Collection[str]) -> Iterator[Operation]:
 def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
     """Delete the reservations whose NICs have an address in each of the reserved subnets again."""
     topology = stored.topology
-    # The hosts may not have followed the change yet, so their rows say nothing about its reservations.
-    candidates = [
-        one
-        for one in stored.reservations
-        if one.generation != stored.generation
-        and not (one.report and UUID(one.report) in tables[MEMBER].rows)
-    ]
+    candidates = []
+    for reservation in stored.reservations:
+        if reservation.generation == stored.generation:
+            continue  # The hosts may not have followed this change yet, so their rows can be outdated.
+        if reservation.report and UUID(reservation.report) in tables[MEMBER].rows:
+            continue  # The NIC has its addresses only through the old row of a removed host.
+        candidates.append(reservation)
     if not candidates:
         return
     present = defaultdict[tuple[str, str], list[str]](list)
@@ -170,6 +179,7 @@ def _is_used(
     for usable in usable_reservations([reservation], stored.declared):
         addresses = present.get((usable.network, usable.mac), ())
         missing = _without(reservation.addresses, addresses)
+        # Directly after the change, the NIC must have the same addresses. Later, the same subnets suffice.
         if not reservation.is_undone_by(stored.generation):
             subnets = _subnets(addresses)
             missing = tuple(text for text in missing if not _is_inside(text, subnets))

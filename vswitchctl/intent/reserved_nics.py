@@ -82,37 +82,51 @@ class Nics:
                     tenant = tenants.get((name, nic.network), "")
                     joined.append(
                         AddressedNic(
-                            name,
-                            nic.network,
-                            nic.mac,
-                            addresses,
-                            nic.domain_name,
-                            nic.domain,
-                            nic.host,
-                            tenant,
+                            topology=name,
+                            network=nic.network,
+                            mac=nic.mac,
+                            addresses=addresses,
+                            vm=nic.domain_name,
+                            uuid=nic.domain,
+                            host=nic.host,
+                            tenant=tenant,
                         )
                     )
         self.joined = without_conflicts(joined)
         self.reserved: list[AddressedNic] = []
         for name in sorted(notes.keys() & hosts.keys()):
-            merged: dict[tuple[str, str], AddressedNic] = {}
-            for network, mac, addresses, tenant, *_ in notes[name].reservations:
-                newer = merged.get((network, mac), AddressedNic(name, network, mac, (), tenant=tenant))
-                if newer.tenant == tenant:
-                    merged[network, mac] = newer._replace(addresses=(*newer.addresses, *addresses))
-            self.reserved += sorted(merged.values())
+            self.reserved += _merge_reservations(name, notes[name].reservations)
         self._notes = notes
-        self._reports = {(row.host, row.domain, row.mac): str(row.uuid) for row in table}
+        self._row_uuids = {(row.host, row.domain, row.mac): str(row.uuid) for row in table}
 
     def reserve_for(self, hosts: Collection[str]) -> Iterator[Operation]:
         """Yield the operations that reserve the addresses of the NICs on some hosts."""
         by_topology = defaultdict[str, list[Reservation]](list)
         for nic in self.joined:
             if nic.host in hosts:
-                report = self._reports[nic.host, nic.uuid, nic.mac]
+                report = self._row_uuids[nic.host, nic.uuid, nic.mac]
                 by_topology[nic.topology].append(nic.reservation._replace(report=report))
         for name, new in by_topology.items():
             yield from reserve(name, new, self._notes.get(name, NO_NOTES).reservations)
+
+
+def _merge_reservations(topology: str, newest_first: Iterable[Reservation]) -> list[AddressedNic]:
+    """Combine the reservations of each NIC. Only those of the same tenant as the newest one count."""
+    merged: dict[tuple[str, str], AddressedNic] = {}
+    for reservation in newest_first:
+        key = reservation.network, reservation.mac
+        nic = merged.get(key)
+        if nic is None:
+            merged[key] = AddressedNic(
+                topology,
+                reservation.network,
+                reservation.mac,
+                reservation.addresses,
+                tenant=reservation.tenant,
+            )
+        elif nic.tenant == reservation.tenant:
+            merged[key] = nic._replace(addresses=(*nic.addresses, *reservation.addresses))
+    return sorted(merged.values())
 
 
 def _tenants_of_networks(rows: Rows) -> dict[tuple[str, str], str]:
@@ -174,6 +188,7 @@ def plan_addresses(backup: Nics, current: Nics, topologies: Collection[str]) -> 
     for nic in wanted.values():
         owners |= dict.fromkeys(nic.address_keys, nic)
     # An existing NIC that cannot get its former address keeps its present one, which may block the next NIC.
+    # The loop therefore appends such a NIC to `staying`, and visits it later.
     for holder in staying:
         for address in sorted(holder.address_keys & owners.keys()):
             loser = owners[address]

@@ -121,11 +121,12 @@ class _Plan:
         self._settings = settings
         self._current = current
         self._host = settings.host
-        self._site = _names(current, HOST) | {settings.host}
-        former = machine_names(backup) - self._site
+        self._site_hosts = _names(current, HOST) | {settings.host}
+        # A backup of a single machine may know that machine under other names (see `former_names.py`).
+        former = machine_names(backup) - self._site_hosts
         if Embedded(settings).intent_is_private and not settings.has_fixed_name:
             self._host = choose_name(backup, former & listed_names(backup), settings.host)
-            self._site.add(self._host)
+            self._site_hosts.add(self._host)
         adoption = plan_adoption(backup, former - {self._host}, self._host)
         self._backup = adoption.applied_to(backup)
         self._topologies = _names(backup, TOPOLOGY)
@@ -149,7 +150,8 @@ class _Plan:
             {name: rows for name, rows in self._backup.items() if name not in KEPT_TABLES}
         )
         yield delete_rows(APPLIED)  # A topology is in sync only when its hosts have reported again.
-        for name in sorted(_names(self._current, TOPOLOGY) ^ self._topologies):
+        created_or_destroyed = _names(self._current, TOPOLOGY) ^ self._topologies
+        for name in sorted(created_or_destroyed):
             yield from (delete_rows(table, topology=name) for table in (MEMBER, MOVE, ARRIVAL, FAILED_TUNNEL))
         # The host of a renumbered VM writes the deleted rows again, with the reserved addresses.
         for nic, _ in self._addresses.renumbered:
@@ -199,7 +201,7 @@ class _Plan:
                 "list that host. The daemon is restarted",
             )
         for row in sorted(self._backup[TOPOLOGY].values(), key=lambda row: str(row["name"])):
-            missing = sorted(hosts_of(row) - self._site - former)
+            missing = sorted(hosts_of(row) - self._site_hosts - former)
             if missing:
                 yield WarningView(
                     code="hosts-missing",
@@ -229,6 +231,10 @@ class _Plan:
                 f"because {holder.description} has it now",
                 remedy="To free the address, undefine that VM before the restore",
             )
+        yield from self._name_warnings()
+
+    def _name_warnings(self) -> Iterator[WarningView]:
+        """Warn about each name that several VMs of a network had, if one of these VMs is absent now."""
         absent = {nic.key for nic in self._addresses.reserved}
         vms = {(nic.topology, nic.network, nic.vm, nic.uuid): nic.key for nic in self._nics.joined}
         counts = Counter((topology, network, name) for topology, network, name, _ in vms)

@@ -44,14 +44,14 @@ def to_stored(root: Part) -> Stored:
     """Decode a topology from its rows. Raises InvalidTopology if another client wrote invalid rows."""
     tags = root.work_out("tags", _tags, root.parts[NETWORKS])
     return Stored(
-        _decode(root),
-        root.columns["generation"],
-        tags,
-        sources_of(root),
-        zones_of(root),
-        meters_of(root),
-        root.work_out("vnis", _vnis, root.parts[NETWORKS]),
-        root.columns["home"],
+        topology=_decode(root),
+        generation=root.columns["generation"],
+        tags=tags,
+        sources=sources_of(root),
+        zones=zones_of(root),
+        meters=meters_of(root),
+        vnis=root.work_out("vnis", _vnis, root.parts[NETWORKS]),
+        home=root.columns["home"],
         places=root.work_out("places", _rule_numbers_by_acl, root.parts[ACLS]),
         tenant_ids=root.work_out("tenant IDs", _tenant_ids, root.parts[TENANTS]),
     )
@@ -61,9 +61,9 @@ def numbers_only(root: Part) -> Stored:
     """Return an empty topology with the numbers in these rows, so that a repair of the rows keeps them."""
     networks = root.parts[NETWORKS]
     return Stored(
-        Topology(name=root.columns["name"]),
-        0,
-        _tags(networks),
+        topology=Topology(name=root.columns["name"]),
+        generation=0,
+        tags=_tags(networks),
         zones=zones_of(root),
         meters=meters_of(root),
         vnis=_vnis(networks),
@@ -182,10 +182,10 @@ def _decode_children(columns: Sequence[ChildColumn], *parts: Mapping[Key, Part])
     return tuple(_decode(child) for child in children)
 
 
-def _describe_error(part: Part, found: Any) -> str:
+def _describe_error(part: Part, details: Any) -> str:
     label = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
-    key = ".".join(map(str, found["loc"]))
-    if found["type"] == "extra_forbidden":
+    key = ".".join(map(str, details["loc"]))
+    if details["type"] == "extra_forbidden":
         return (
             f"the database contains the key '{key}' for {label}, but this "
             "release of vswitchctl does not know the key; upgrade vswitchctl on this host, or remove the key "
@@ -193,7 +193,7 @@ def _describe_error(part: Part, found: Any) -> str:
         )
     return (
         f"the database contains an invalid value for {label}. The key {key} has "
-        f"this error: {found['msg']}; apply the topology file again, or destroy the topology"
+        f"this error: {details['msg']}; apply the topology file again, or destroy the topology"
     )
 
 
@@ -228,7 +228,7 @@ def _section_sources(parts: Mapping[Key, Part]) -> dict[str, str]:
     sources: list[tuple[str, str]] = []
     for part in parts.values():
         if part.sources is None:
-            part.sources = tuple(_sources(part, "", 0))
+            part.sources = tuple(_sources(part, parent="", number=0))
         sources += part.sources
     return dict(sources)
 
@@ -271,8 +271,9 @@ def _rule_numbers(rules: Mapping[Key, Part]) -> tuple[int, ...]:
     For example, the result is () for rows from an older release, in which every number is 0.
     """
     ordered = sorted(rules.values(), key=lambda rule: rule.columns["position"])
-    numbers = (0, *(rule.columns["place"] for rule in ordered))
-    return numbers[1:] if all(low < high for low, high in pairwise(numbers)) else ()
+    numbers = tuple(rule.columns["place"] for rule in ordered)
+    ascends_from_zero = all(previous < number for previous, number in pairwise((0, *numbers)))
+    return numbers if ascends_from_zero else ()
 
 
 def refuse_unknown_keys(stored: Part) -> None:

@@ -56,10 +56,10 @@ def _random_uuids() -> Iterator[UUID]:
             yield UUID(bytes=random_bytes[offset : offset + 16], version=4)
 
 
-def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
+def _insert_rows(part: Part, transaction: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
     """Build the OVSDB operations that insert a row and its nested rows, and return a row reference.
 
-    The operations are appended to the list `made`, with the nested rows first. Columns with default values
+    The operations are appended to `transaction`, with the nested rows first. Columns with default values
     are omitted. The client chooses the row's UUID, as ovsdb-server(7) allows, so that the row can be cached
     without reading it back.
     """
@@ -68,21 +68,22 @@ def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[
     row = {column: _encode_value(value) for column, value in part.columns.items() if value}
     for column, parts in part.parts.items():
         if parts:
-            row[column] = ["set", [_insert_rows(child, made, scope, uuids) for child in parts.values()]]
+            references = [_insert_rows(child, transaction, scope, uuids) for child in parts.values()]
+            row[column] = ["set", references]
     if part.table not in UNSCOPED_TABLES:
         row["scope"] = scope
     uuid = next(uuids)
     if part.row is None:
         part.row = uuid
     reference = str(uuid)
-    made.append({"op": "insert", "table": part.table.name, "uuid": reference, "row": row})
+    transaction.append({"op": "insert", "table": part.table.name, "uuid": reference, "row": row})
     return ["uuid", reference]
 
 
 def _update_rows(
-    desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
+    desired: Part, stored: Part, transaction: list[Operation], scope: str, uuids: Iterator[UUID]
 ) -> None:
-    """Append to the list `made` the OVSDB operations that update a row and its child rows.
+    """Append to the list `transaction` the OVSDB operations that update a row and its child rows.
 
     Child rows are never deleted explicitly, because ovsdb-server deletes rows that nothing refers to.
     """
@@ -94,18 +95,18 @@ def _update_rows(
     if changed:
         if desired.table not in UNSCOPED_TABLES:
             changed["scope"] = scope
-        made.append({**_row_operation(stored, "update"), "row": changed})
+        transaction.append({**_row_operation(stored, "update"), "row": changed})
     mutations: list[list[Any]] = []
     for column, parts in desired.parts.items():
         stored_children = stored.parts[column]
         if parts is stored_children:
             continue
         for key, part in parts.items():
-            stored_child = stored_children.get(key, part)
-            if part is not stored_child and part != stored_child:
-                _update_rows(part, stored_child, made, scope, uuids)
+            stored_child = stored_children.get(key)
+            if stored_child is not None and part is not stored_child and part != stored_child:
+                _update_rows(part, stored_child, transaction, scope, uuids)
         added = [
-            _insert_rows(part, made, scope, uuids)
+            _insert_rows(part, transaction, scope, uuids)
             for key, part in parts.items()
             if key not in stored_children
         ]
@@ -115,7 +116,7 @@ def _update_rows(
         if removed:
             mutations.append([column, "delete", ["set", removed]])
     if mutations:
-        made.append({**_row_operation(stored, "mutate"), "mutations": mutations})
+        transaction.append({**_row_operation(stored, "mutate"), "mutations": mutations})
 
 
 def _row_operation(stored: Part, operation: str) -> Operation:

@@ -197,7 +197,17 @@ def to_part(
     Nodes without a host are placed on the host `home`. Pass the existing rows as `stored` to preserve their
     sort keys. Afterwards, the caller must set the columns `generation` and `revision`.
     """
-    after = Stored(topology, 0, tags, sources, zones or {}, meters or {}, vnis or {}, home, places=places)
+    after = Stored(
+        topology,
+        generation=0,
+        tags=tags,
+        sources=sources,
+        zones=zones or {},
+        meters=meters or {},
+        vnis=vnis or {},
+        home=home,
+        places=places,
+    )
     root = encode_topology(after)
     root.parts[CLAIMS] = claim_rows(after, {})
     reuse_positions(root, stored)
@@ -209,8 +219,8 @@ def encode_topology(after: Stored) -> Part:
     topology = after.topology
     home = after.home
     zones = after.zones
-    root = _encode(TOPOLOGY, _Item("", 0, topology), "", after.sources)
-    root.columns |= shift_columns("", 0)
+    root = _encode(TOPOLOGY, _Item(name="", rank=0, value=topology), parent="", sources=after.sources)
+    root.columns |= shift_columns(text="", revision=0)
     for part in root.parts[NETWORKS].values():
         part.columns["tag"] = after.tags[part.columns["name"]]
         part.columns["tunnel_key"] = after.vnis.get(part.columns["name"], 0)
@@ -221,7 +231,7 @@ def encode_topology(after: Stored) -> Part:
     for router in root.parts[ROUTERS].values():
         router.columns["zone"] = zones.get(f"{ROUTERS}/{router.columns['name']}", 0)
     for end, part in rate_limit_rows(root):
-        part.columns["meter"] = after.meters.get(end, -1) + 1
+        part.columns["meter"] = after.meters.get(end, -1) + 1  # See `meters_of`.
     for acl in root.parts[ACLS].values():
         set_rule_numbers(acl, after.places.get(acl.columns["name"], ()))
     return root
@@ -274,7 +284,7 @@ def entity_part(table: Table, name: str, value: Any, sources: Mapping[str, str])
 
     The caller must set the object's sort position.
     """
-    return _encode(table, _Item(name, 0, value), "", sources)
+    return _encode(table, _Item(name, rank=0, value=value), parent="", sources=sources)
 
 
 def set_rule_numbers(acl: Part, places: Sequence[int]) -> None:
@@ -307,7 +317,7 @@ def zones_of(root: Part) -> dict[str, int]:
 
 
 def _zones(nodes: Mapping[Key, Part]) -> dict[str, int]:
-    return _interface_numbers(nodes, "zone", 0)
+    return _interface_numbers(nodes, "zone", offset=0)
 
 
 def _router_zones(routers: Mapping[Key, Part]) -> dict[str, int]:
@@ -355,7 +365,7 @@ def meters_of(root: Part) -> dict[str, int]:
 
 
 def _meters(nodes: Mapping[Key, Part]) -> dict[str, int]:
-    return _interface_numbers(nodes, "meter", 1)
+    return _interface_numbers(nodes, "meter", offset=1)
 
 
 def _uplink_meters(uplinks: Mapping[Key, Part]) -> dict[str, int]:
@@ -499,11 +509,11 @@ def allocate_positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> 
         if position is None:
             missing += 1
             continue
-        low = placed[-1] if placed else 0
-        step = min((position - low) // (missing + 1), POSITION_STRIDE)
+        previous = placed[-1] if placed else 0
+        step = min((position - previous) // (missing + 1), POSITION_STRIDE)
         if step <= 0:
             return [POSITION_STRIDE * (rank + 1) for rank in range(len(order))]
-        placed += [low + step * (number + 1) for number in range(missing)]
+        placed += [previous + step * (number + 1) for number in range(missing)]
         placed.append(position)
         missing = 0
     return placed[:-1]

@@ -53,16 +53,17 @@ def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
 
     Existing numbers change only if they are out of order or too close together to fit the new numbers.
     """
-    retained = [(index, places[index] or 0) for index in reversed([*_retained_indexes(places)])]
+    # A retained number is never None. The `or 0` is for the type checker.
+    retained = [(index, places[index] or 0) for index in sorted(_retained_indexes(places))]
     filled: list[int] = []
     # Each anchor is (index, number). The first and the last one stand for the ends of the list.
     anchors = [(-1, 0), *retained, (len(places), MAX_RULES + 1)]
-    for (before, low), (after, high) in pairwise(anchors):
-        between = after - before
-        step = min((high - low) // between, RULE_NUMBER_GAP)
-        filled += [low + step * number for number in range(1, between)]
-        filled.append(high)
-    return tuple(filled[:-1])
+    for (start_index, start_number), (end_index, end_number) in pairwise(anchors):
+        gaps = end_index - start_index
+        step = min((end_number - start_number) // gaps, RULE_NUMBER_GAP)
+        filled += [start_number + step * count for count in range(1, gaps)]
+        filled.append(end_number)
+    return tuple(filled[:-1])  # The last anchor is not a rule.
 
 
 def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
@@ -74,6 +75,7 @@ def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
     To keep as many numbers as possible, this function finds a longest non-decreasing subsequence of `number -
     index` (Fredman 1975).
     """
+    # With any other offset, the rules before or after a rule would not fit between 1 and MAX_RULES.
     valid_offsets = range(1, MAX_RULES - len(places) + 2)
     # `lowest[n]` is the smallest value that ends a non-decreasing subsequence of length n + 1.
     lowest: list[int] = []
@@ -85,6 +87,7 @@ def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
         length = bisect_right(lowest, place - index)
         if length:
             predecessors[index] = last[length - 1]
+        # These slices replace the item at `length`, or append one if the list is shorter.
         lowest[length : length + 1] = [place - index]
         last[length : length + 1] = [index]
     index = last[-1] if last else -1

@@ -40,7 +40,7 @@ class RuntimeState:
         maintenance: frozenset[str] = frozenset(),
     ) -> Stored:
         """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
-        self._current = self._version(stored, moves, failed, maintenance & stored.hosts)
+        self._current = self._find_or_build_version(stored, moves, failed, maintenance & stored.hosts)
         return self._current.result
 
     def predict(self, expected: Iterable[Move]) -> list[Stored]:
@@ -49,17 +49,22 @@ class RuntimeState:
             return []
         stored, moves, failed, maintenance, _ = self._current
         self._predicted = [
-            self._version(stored, _with_move(moves, move), failed, maintenance) for move in expected
+            self._find_or_build_version(stored, _with_move(moves, move), failed, maintenance)
+            for move in expected
         ]
         return [version.result for version in self._predicted]
 
-    def _version(
+    def _find_or_build_version(
         self, stored: Stored, moves: tuple[Move, ...], failed: FailedLinks, maintenance: frozenset[str]
     ) -> _Version:
         state = (moves, failed, maintenance)
-        for known in (self._current, *self._predicted):
-            if known and known.declared is stored and (known.moves, known.failed, known.maintenance) == state:
-                return known
+        for version in (self._current, *self._predicted):
+            if (
+                version
+                and version.declared is stored
+                and (version.moves, version.failed, version.maintenance) == state
+            ):
+                return version
         result = self._relocate(stored, moves)
         if failed or maintenance:
             result = replace(result, failed=failed, maintenance=maintenance)

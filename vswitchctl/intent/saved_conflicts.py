@@ -26,12 +26,15 @@ class _Resources(NamedTuple):
 
     @classmethod
     def of(cls, stored: Stored, host: str) -> _Resources:
-        def here(all_claims: Iterable[ResourceClaim]) -> set[str]:
-            places = "", host, EVERYWHERE
+        def on_host(all_claims: Iterable[ResourceClaim]) -> set[str]:
+            places = "", host, EVERYWHERE  # A topology without a home runs on any host.
             return {resource for place, resource, _ in all_claims if (place or stored.home) in places}
 
         topology = stored.topology
-        return cls(here(claims(topology, stored.zones, stored.vnis)), here(underlay_claims(topology)))
+        return cls(
+            exclusive=on_host(claims(topology, stored.zones, stored.vnis)),
+            underlay=on_host(underlay_claims(topology)),
+        )
 
     def conflicts(self, other: _Resources) -> set[str]:
         used_by_other = other.exclusive | other.underlay
@@ -39,21 +42,21 @@ class _Resources(NamedTuple):
 
 
 def drop_conflicting_topologies(replica: Replica, host: str) -> None:
-    """Delete each held topology from a restored replica if another topology uses one of its resources.
+    """Delete each unconfirmed topology from a restored replica if another topology uses one of its resources.
 
     The caller must hold the connection's lock.
     """
-    held = {row.topology for row in replica.tables[CONFIRMATION].rows.values()}
+    unconfirmed = {row.topology for row in replica.tables[CONFIRMATION].rows.values()}
     rows = replica.tables[TOPOLOGY.name].rows
     uuids = {row.name: uuid for uuid, row in rows.items()}
-    if not held:
+    if not unconfirmed:
         return
     resources = {}
     for name in uuids:
         stored = replica.stored(name)
         if stored:
             resources[name] = _Resources.of(stored, host)
-    for name in sorted(held & resources.keys()):
+    for name in sorted(unconfirmed & resources.keys()):
         own = resources[name]
         taken = set[str]()
         for other in resources.values():

@@ -68,13 +68,17 @@ class UnsavedRows:
 
     @property
     def exist(self) -> bool:
-        return self._changed != {}
+        """Return whether any row must be saved."""
+        return self._changed is None or bool(self._changed)
 
     def note(self, table: str, uuid: UUID, columns: Iterable[str] | None) -> None:
         """Record a changed row. `columns` is None if the row was added or deleted."""
         if self._changed is not None and table not in OMITTED_TABLES:
             earlier = self._changed.get((table, uuid), set())
-            self._changed[table, uuid] = None if columns is None or earlier is None else {*earlier, *columns}
+            if columns is None or earlier is None:
+                self._changed[table, uuid] = None
+            else:
+                self._changed[table, uuid] = {*earlier, *columns}
 
     def note_all(self) -> None:
         self._changed = None
@@ -178,7 +182,8 @@ class RowFile:
                     else "UPDATE saved SET columns = json_patch(columns, ?) WHERE tbl = ? AND uuid = ?"
                 )
                 database.execute(statement, (json.dumps(snapshot_to_json(snapshot, names)), *key))
-            # The other new rows of a held topology may stay, because no saved topology refers to them.
+            # If a held topology is new in the file, delete its main row again. Its other rows may stay,
+            # because no saved topology refers to them.
             added = {(TOPOLOGY.name, uuid) for uuid in _topology_uuids(database, changes.held)} - kept
             database.executemany("DELETE FROM saved WHERE tbl = ? AND uuid = ?", added)
 

@@ -62,7 +62,8 @@ class Scope:
         if topologies != self._topologies:
             self._topologies = topologies
             self._request_rows()
-        # Even a reconnect leaves acknowledged conditions alone (Idl.sync_conditions in ovs/db/idl.py).
+        # Once the server has acknowledged the conditions, they need no further check. Even a reconnect does
+        # not reset them (Idl.sync_conditions in ovs/db/idl.py).
         if self._is_waiting:
             states = (table.condition_state for table in self._replica.tables.values())
             self._is_waiting = any(state.new is not None or state.requested is not None for state in states)

@@ -42,6 +42,7 @@ def to_shared_part(after: Stored, old: Part) -> Part:
         row = old_nodes.get((name, 0))
         if row is None or Section.NODES.id(name) in outdated or not is_equal_in_order(node, row.decoded):
             changed[name] = node
+    # Encode everything except the links and the unchanged nodes.
     reduced = topology.model_copy(update={"nodes": changed, "links": ()})
     root = encode_topology(replace(after, topology=reduced))
     without_nodes_and_links = old.parts | {column: {} for column in (*_NODE_LISTS, "links")}
@@ -49,7 +50,7 @@ def to_shared_part(after: Stored, old: Part) -> Part:
     new_nodes = _node_rows(root)
     for key, row in new_nodes.items():
         if key in old_nodes and old_nodes[key].table is not row.table:
-            del old_nodes[key]
+            del old_nodes[key]  # The node has changed its kind, so it counts as a new node.
     rows = old_nodes | new_nodes
     nodes = place_children({(name, 0): rows[name, 0] for name in topology.nodes}, old_nodes)
     for held in NODE_COLUMNS.values():
@@ -72,7 +73,8 @@ def _outdated_entities(after: Stored, old: Part) -> set[str]:
     paths = set(source_changes(after.sources, row_sources(old)))
     endpoints = {Section.INTERFACES.name_of(path) for path in paths if Section.INTERFACES.has(path)}
     for numbers, old_numbers in ((after.zones, zones_of(old)), (after.meters, meters_of(old))):
-        endpoints.update(endpoint for endpoint, _ in numbers.items() ^ old_numbers.items())
+        differences = numbers.items() ^ old_numbers.items()
+        endpoints.update(endpoint for endpoint, _ in differences)
     return paths | {Section.NODES.id(split_end(endpoint).node) for endpoint in endpoints}
 
 

@@ -63,7 +63,7 @@ class ReportRemovalCommand(IntentCommand):
         """
         self._replica = replica
         self._host = host
-        self._there = there
+        self._remaining = there
         self._failed = failed
 
     @property
@@ -80,7 +80,7 @@ class ReportRemovalCommand(IntentCommand):
     def _outdated(self) -> Iterator[tuple[Any, Mapping[str, Value]]]:
         """Yield each outdated status row with its new column values, or with {} to delete the row."""
         for name, row in self._replica.applied(self._host).items():
-            if name in self._there:
+            if name in self._remaining:
                 continue
             replacement: dict[str, Value] = {}
             if name in self._failed:
@@ -151,7 +151,7 @@ class OwnRowsCommand(IntentCommand):
 
     def run_idl(self, txn: Any) -> None:
         missing = list(self._rows)
-        for row in list(self._own()):
+        for row in list(self._stored_rows()):
             matching = next((desired for desired in missing if _row_matches(row, desired)), None)
             if matching is None:
                 row.delete()
@@ -163,12 +163,12 @@ class OwnRowsCommand(IntentCommand):
     @property
     def done(self) -> bool:
         """Return whether the host's rows are up to date. The caller must hold the connection's lock."""
-        rows = list(self._own())
+        rows = list(self._stored_rows())
         return len(rows) == len(self._rows) and all(
             any(_row_matches(row, desired) for row in rows) for desired in self._rows
         )
 
-    def _own(self) -> Iterator[Any]:
+    def _stored_rows(self) -> Iterator[Any]:
         return (row for row in self._replica.tables[self._table].rows.values() if row.host == self._host)
 
 

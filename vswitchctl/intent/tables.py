@@ -89,6 +89,7 @@ class Table:
     - `named_by` computes a name for an unnamed object, such as a link.
     - `constant` holds the attributes that are the same for all rows, such as a node's kind.
     - `in_parent` lists the attributes that are stored in the parent object's row.
+    - `holds` lists the columns that refer to the rows of nested objects.
     """
 
     name: str
@@ -124,7 +125,8 @@ class Table:
 class ChildColumn:
     """Describes a column of strong OVSDB references to nested objects, such as a node's interfaces.
 
-    `attribute` is the Python attribute that holds the nested objects.
+    `attribute` is the Python attribute that holds the nested objects. `form` says whether that attribute is
+    a dictionary ('named'), a tuple ('ordered') or one optional object ('single').
     """
 
     attribute: str
@@ -503,7 +505,10 @@ DEPARTURE = "Departure"
 TUNNEL_KEY = "Tunnel_Key"
 """Each host publishes its public WireGuard key in this table."""
 HOST_ADDRESS = "Host_Address"
-"""A host with DNS rules publishes its IP addresses in this table, so that no DNS reply opens them."""
+"""A host with DNS rules publishes its IP addresses in this table.
+
+A DNS reply that contains such an address then cannot make an ACL rule allow traffic to the host.
+"""
 MIGRATION_GRANT = "Migration_Grant"
 """Only members can write this table, so a row proves that a member has requested a migration."""
 CLUSTER_RECORD = "Cluster_Record"

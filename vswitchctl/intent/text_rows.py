@@ -23,6 +23,8 @@ MAX_HISTORY_TEXT_BYTES: Final = 4 * MAX_TEXT_BYTES
 class EncryptedText(NamedTuple):
     """The text of a generation.
 
+    `token` is the encrypted text, and `digest` identifies its content.
+
     If only `digest` is set, a size limit prevents keeping the text. If only `token` is set, the text belongs
     to an earlier generation, and lacks the later changes. A daemon before 0.9.0 ignores such a text.
     """
@@ -43,9 +45,11 @@ def text_operations(text: EncryptedText, generation: int, past: StoredHistory | 
     rows = dict(past.rows) if past is not None else {}
     row = rows.pop(generation, None)
     former_digest = "" if row is None else row.text_digest
-    if is_file_digest(former_digest):  # A new comment from the web UI leaves it the generation of a file.
+    if is_file_digest(former_digest):
+        # The generation still counts as applied from a file if the web UI changes only a comment in it.
         text = text._replace(digest=text.digest.removeprefix(INDIRECT))
-    if text.digest == former_digest and (text.digest or not text.token):
+    is_from_earlier_generation = bool(text.token) and not text.digest
+    if text.digest == former_digest and not is_from_earlier_generation:
         return []
     token = text.token if len(text.token) <= MAX_TEXT_BYTES else ""
     reference = ["named-uuid", NEW_GENERATION] if row is None else ["uuid", str(row.uuid)]

@@ -173,6 +173,7 @@ class TopologyStore(IntentClient):
             server = replica.server
         with replica.identity.shown():
             text = select_text(server, str(row.uuid))
+        # A text without a digest is one of an earlier generation (see `EncryptedText`).
         return text._replace(digest="") if is_earlier and text.token else text
 
     def forms(self, name: str, oldest: int) -> dict[int, Form]:
@@ -210,9 +211,8 @@ class TopologyStore(IntentClient):
                     f"topology '{name}' has no generation {generation}",
                     f"choose a generation from {numbers[0]} to {numbers[-1]}",
                 )
-            form = past.form(
-                form_of(stored.topology, stored.sources) if stored is not None else {}, generation
-            )
+            latest_form = form_of(stored.topology, stored.sources) if stored is not None else {}
+            form = past.form(latest_form, generation)
         if not form:
             raise NotFound(
                 (
@@ -240,4 +240,4 @@ def _generations(stored: Stored | None, past: StoredHistory | None) -> tuple[Gen
         return past.views()
     if stored is None:
         return ()
-    return (Generation(stored.generation, None, "apply", UNKNOWN_SUMMARY, ""),)
+    return (Generation(stored.generation, time=None, kind="apply", summary=UNKNOWN_SUMMARY, host=""),)

@@ -113,20 +113,22 @@ class WriteCommand(UserWrite):
         change = prepared.change
         after = prepared.after
 
-        is_new = before is None or before.topology != after.topology or _is_renumbered(before, after)
+        is_new_generation = (
+            before is None or before.topology != after.topology or _is_renumbered(before, after)
+        )
         past = self._replica.past(self._name)
-        generation = next_generation(old_generation, past) if is_new else old_generation
-        shifts, row_change, row_version = self._shift_lines(change, after, old_rows)
+        generation = next_generation(old_generation, past) if is_new_generation else old_generation
+        shifts, change_for_rows, after_for_rows = self._shift_lines(change, after, old_rows)
         if (
             old_rows is not None
             and before is not None
-            and self._can_edit(row_change, old_rows, before, after)
+            and self._can_edit(change_for_rows, old_rows, before, after)
         ):
-            rows = edit_rows(old_rows, before.topology, row_change, row_version)
+            rows = edit_rows(old_rows, before.topology, change_for_rows, after_for_rows)
             needs_sources = self.is_document
         else:
             reuse = old_rows is not None and self._replica.is_complete(old_rows)
-            rows = rebuild_rows(old_rows, row_version, reuse=reuse)
+            rows = rebuild_rows(old_rows, after_for_rows, reuse=reuse)
             needs_sources = True
         revision = old_rows.columns["revision"] if old_rows is not None else 0
         rows.columns = {**rows.columns, "generation": generation, "revision": revision}
@@ -144,23 +146,26 @@ class WriteCommand(UserWrite):
                 # Otherwise, the write could assign an address that a new VM has just received.
                 transaction += guard_unchanged_joined_nics(tables, self._name)
             transaction += operations(rows, old_rows)
-            ended = self._ended_tokens(tables, before, after)
-            transaction += ended.operations()
-            transaction += self._history_operations(change, before, after, past, ended)
+            ended_tokens = self._ended_tokens(tables, before, after)
+            transaction += ended_tokens.operations()
+            transaction += self._history_operations(change, before, after, past, ended_tokens)
         elif old_rows is not None:
             transaction.append(revision_guard(old_rows))  # A daemon before 0.9.0 does not log its writes.
-        if before is not None and is_new:
+        if before is not None and is_new_generation:
             transaction += freed_operations(tables, before, prepared.freed, generation)
             transaction += await_removal(self._replica, self._name, before.hosts - after.hosts, generation)
             if self.is_document and not shares_layout(after.topology, before.topology):
                 transaction += reserve_displaced(tables, before, after, generation)
             if not change.is_policy_only:
                 transaction += follow_change(self._replica, before.topology, after.topology)
-        if self._request.text is not None and (is_new or (past is not None and past.fits(generation))):
+        if self._request.text is not None and (
+            is_new_generation or (past is not None and past.fits(generation))
+        ):
             transaction += text_operations(self._request.text, generation, past)
         if old_rows is None:
             self._replica.expect(rows)
-        # A partial update that changes nothing says nothing about the columns that other releases wrote.
+        # Without a row, `Replica.wrote` records nothing. That is right for a partial update that changed
+        # nothing, because it has not filled the columns that an older release may have left empty.
         row = (old_rows or rows).row if rows_differ or self.is_document else None
         return Outcome(transaction, Written(after, row, revision))
 
@@ -195,6 +200,7 @@ class WriteCommand(UserWrite):
         if self.is_document and any(
             parse_version(row.version) < FIRST_RELEASE for row in self._replica.hosts()
         ):
+            # An older daemon ignores line shifts, so every row must contain its real line.
             shifts = LineShifts()
             sources = after.sources
         elif self.is_document and change.sources:
@@ -202,7 +208,9 @@ class WriteCommand(UserWrite):
         else:
             text = LineShifts.decode(old_text).excepting(change.sources).encode()
             sources = change.applied_sources(flat_sources(stored)) if text else after.sources
-            return old_text if text == old_text else text, change, replace(after, sources=sources)
+            if text == old_text:
+                text = old_text  # Keep the same object, so that the data derived from it stays cached.
+            return text, change, replace(after, sources=sources)
         if not old_text and not shifts.ranges:
             return "", change, after
         change = replace(change, sources=source_changes(sources, stored))
@@ -227,9 +235,11 @@ class WriteCommand(UserWrite):
         """
         confirm = self._request.confirm
         if confirm is not None and (waiting is not None or new != old):
-            return start_confirmation_operations(
-                waiting, Unconfirmed(self._name, new, old, datetime.now(UTC), self._host), confirm
+            # The deadline is computed from `confirm`, so `until` is only a placeholder.
+            fresh = Unconfirmed(
+                self._name, generation=new, back=old, until=datetime.now(UTC), host=self._host
             )
+            return start_confirmation_operations(waiting, fresh, confirm)
         if waiting is not None and confirm is None and self.is_document:
             return end_confirmation_operations(waiting, self._name)
         return []
@@ -246,7 +256,7 @@ class WriteCommand(UserWrite):
         before: Stored | None,
         after: Stored,
         past: StoredHistory | None,
-        ended: EndedTokens,
+        ended_tokens: EndedTokens,
     ) -> list[Operation]:
         """Return the OVSDB operations that record a change and its undo patch in the topology's history."""
         # To save space, do not record the order of all nodes and links when a single node changes.
@@ -273,12 +283,20 @@ class WriteCommand(UserWrite):
         elif before is not None and not self.is_document:
             kind = "policy" if change.is_policy_only else "apply"
             text = entity_summary(change, before.topology) or text
-        text = ended.added_to(text)
+        text = ended_tokens.added_to(text)
         previous = before.generation if before is not None else 0
         patch = undo_patch(old, new, ordered)
-        return add_generation_operations(
-            Step(self._name, previous, after.generation, kind, text, self._host, self._user, patch), past
+        step = Step(
+            topology=self._name,
+            before=previous,
+            number=after.generation,
+            kind=kind,
+            summary=text,
+            host=self._host,
+            by=self._user,
+            back=patch,
         )
+        return add_generation_operations(step, past)
 
 
 def _is_renumbered(before: Stored, after: Stored) -> bool:

@@ -67,6 +67,7 @@ class _LoggedCommand(IntentCommand):
     def __init__(self, write: UserWrite) -> None:
         self._write = write
         self._undecided: list[_Attempt] = []
+        """The earlier attempts that may have been stored, or may still be on their way."""
         self.entities = write.entities
 
     def run_idl(self, txn: Any) -> None:
@@ -83,13 +84,15 @@ class _LoggedCommand(IntentCommand):
                 f"the reply of the intent database was lost, and many other writes followed. {MAYBE_STORED}",
                 "check the current state, for example with 'vswitchctl history', before you try again",
             )
+        # An attempt can no longer succeed once another write has taken its number.
         self._undecided = [attempt for attempt in self._undecided if attempt.number >= number]
         try:
             operations, self.result = self._write.build(txn.idl.tables)
         except VswitchctlError as refusal:
             if not self._undecided:
                 raise
-            # The refusal is true only if no earlier attempt arrives later, so take that attempt's number.
+            # An earlier attempt could still be stored after this refusal. Prevent that with an otherwise
+            # empty transaction, which takes the attempt's number in the log.
             operations = []
             self.result = refusal
         attempt = _Attempt(number, uuid4(), self.result)

@@ -70,7 +70,8 @@ class _Results:
         if version is None or entry is None:
             return _MISSING
         version.last_use = next(_clock)
-        return entry[1]
+        _, result = entry
+        return result
 
 
 class DerivedCache:
@@ -161,11 +162,13 @@ def derived_index(section: str) -> Callable[[Callable[[Any, Appended[T]], T]], C
             entries = getattr(topology, section)
             count = 0
             earlier = None
+            # Find the longest cached version of the section with which `entries` begins.
             for version in topology.derived_cache.results_of(build).versions.values():
-                name, known = version.inputs
-                if name == topology.name and len(known) > count and _begins_with(entries, known):
-                    count = len(known)
-                    _, earlier = version.results[()]
+                name, cached_entries = version.inputs
+                is_longer = name == topology.name and len(cached_entries) > count
+                if is_longer and _begins_with(entries, cached_entries):
+                    count = len(cached_entries)
+                    _, earlier = version.results[()]  # The key is empty, as `build` has no further arguments.
             all_entries = entries.items() if isinstance(entries, dict) else entries
             remaining = itertools.islice(all_entries, count, None)
             return extend(topology, Appended(earlier, remaining))

@@ -77,10 +77,13 @@ def with_reset_counts(value: FlowValue) -> FlowValue:
 
     See OpenFlow 1.4.1 section 7.3.4.1.
     """
-    return value[:13] + bytes([value[13] | 1 << 2]) + value[14:]
+    # Bytes 12 and 13 hold the flags, and OFPFF_RESET_COUNTS is bit 2 of the low byte.
+    low_flags = value[13] | (1 << 2)
+    return value[:13] + bytes([low_flags]) + value[14:]
 
 
 def with_hard_timeout(value: FlowValue, seconds: int) -> FlowValue:
+    """Replace the hard timeout, which is in bytes 10 and 11."""
     return value[:10] + seconds.to_bytes(2, "big") + value[12:]
 
 
@@ -137,7 +140,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     __hash__ = None  # type: ignore[assignment]
 
     def owned(self, owners: AbstractSet[bytes]) -> int:
-        """Count the flows whose cookie starts with one of the prefixes in `owners`.
+        """Count the flows whose cookie starts with one of the 6-byte prefixes in `owners`.
 
         Flows are stored in chunks with a common cookie prefix, so checking one flow per chunk is enough.
         """

@@ -19,4 +19,5 @@ def parse_ip_address(address: str) -> tuple[int, int]:
 
 def is_link_local(version: int, address: int) -> bool:
     """Check whether an address lies in fe80::/10 (RFC 4291 section 2.4)."""
-    return version == 6 and address >> 118 == 0xFE80 >> 6
+    first_ten_bits = address >> (128 - 10)
+    return version == 6 and first_ten_bits == 0b1111_1110_10

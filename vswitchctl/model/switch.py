@@ -130,7 +130,9 @@ class AddressTerm:
     @property
     def version(self) -> int:
         """Return the IP version of the packets that the term matches, or 0 for both."""
-        return 0 if self.family == OF_DNS_NAME else min(self.family, 6)
+        if self.family == OF_DNS_NAME:
+            return 0
+        return 6 if self.family in (LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK) else self.family
 
 
 LINK_LOCAL_OF_MAC = 7
@@ -239,9 +241,12 @@ class AclSet:
     @property
     def coverage(self) -> Coverage:
         """Return the directions (inbound, outbound) that have rules, and those that have 'reject' rules."""
-        rejecting = [rule.inbound for rule in self.rules if rule.reject]
+        rejecting = [rule for rule in self.rules if rule.reject]
         return Coverage(
-            self.covers(inbound=True), self.covers(inbound=False), True in rejecting, False in rejecting
+            covers_in=self.covers(inbound=True),
+            covers_out=self.covers(inbound=False),
+            rejects_in=any(rule.inbound for rule in rejecting),
+            rejects_out=any(not rule.inbound for rule in rejecting),
         )
 
 

@@ -17,7 +17,7 @@ class MirrorTarget(NamedTuple):
     @property
     def pseudo_port(self) -> int:
         """Return a value of the register `out_port` that stands for the sensor. Real ports have 16 bits."""
-        return 1 << 16 | self.tag
+        return (1 << 16) | self.tag
 
 
 class MirroredPort(NamedTuple):

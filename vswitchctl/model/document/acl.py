@@ -178,7 +178,7 @@ class Peer(BaseModel):
     )
 
     @model_validator(mode="after")
-    def _one(self) -> Peer:
+    def _require_single_key(self) -> Peer:
         if self.dns == ():
             raise ValueError("the list 'dns' is empty; add a name, or delete the rule")
         if len(self.named) > 1:
@@ -306,7 +306,7 @@ class RuleBase(BaseModel):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> RuleBase:
+    def _check_keys_agree(self) -> RuleBase:
         if self.ports and self.protocol not in PORT_PROTOCOLS:
             raise ValueError(
                 "the rule has 'ports', but no protocol that uses ports; set 'protocol' to "

@@ -64,13 +64,12 @@ def _expand_last_address(last: str, first: AnyAddress) -> str:
     separator = "." if first.version == 4 else ":"
     last_parts = last.split(separator)
     first_parts = str(first).split(separator)
-    if (
-        len(last_parts) >= len(first_parts)
-        or "" in last_parts
-        or (first.version == 6 and len(last_parts) > 1)
-    ):
+    is_complete = len(last_parts) >= len(first_parts) or "" in last_parts  # An empty part comes from '::'.
+    # An IPv6 abbreviation can replace only the last group.
+    if is_complete or (first.version == 6 and len(last_parts) > 1):
         return last
-    return separator.join([*first_parts[: -len(last_parts)], *last_parts])
+    shared_parts = first_parts[: -len(last_parts)]
+    return separator.join([*shared_parts, *last_parts])
 
 
 def bounds(text: str) -> tuple[AnyAddress, AnyAddress]:

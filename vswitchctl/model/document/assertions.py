@@ -56,8 +56,9 @@ class Selector(BaseModel):
     )
 
     @model_validator(mode="after")
-    def _one(self) -> Self:
-        if len(self.named) + self.outside > 1:
+    def _require_single_key(self) -> Self:
+        key_count = len(self.named) + int(self.outside)
+        if key_count > 1:
             raise ValueError(
                 f"write only one of the keys {', '.join(type(self).model_fields)}, and add a separate "
                 "assertion for each other one"
@@ -85,7 +86,9 @@ def _expand_selector(value: Any) -> Any:
             "an assertion cannot have a list here; write a separate assertion for each item, or put the "
             "items into a group and write {group: NAME}"
         )
-    word = value.strip().lower() if isinstance(value, str) else "any"
+    if not isinstance(value, str):
+        return expand_peer(value)
+    word = value.strip().lower()
     if word == "outside":
         return {"outside": True}
     if word != "any" and re.fullmatch("[a-z][a-z0-9_.-]*", word):
@@ -117,7 +120,7 @@ class Service(BaseModel):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _check_ports_have_protocol(self) -> Self:
         if self.ports and self.protocol not in PORT_PROTOCOLS:
             raise ValueError("'ports' needs a protocol that uses ports; set 'protocol' to tcp, udp or sctp")
         return self

@@ -80,7 +80,15 @@ def key(
         field_arguments["exclude_if"] = lambda value: value == unused
     field: Any = Field(default, **field_arguments)
     field.metadata.append(
-        KeyOptions(release, since_if, refers_to_endpoint, accepts_boolean, schema, examples, placeholder)
+        KeyOptions(
+            since=release,
+            since_if=since_if,
+            refers_to_endpoint=refers_to_endpoint,
+            accepts_boolean=accepts_boolean,
+            schema=schema,
+            examples=examples,
+            placeholder=placeholder,
+        )
     )
     return field
 

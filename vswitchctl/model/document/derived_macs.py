@@ -55,7 +55,8 @@ def nat_hop_mac(topology: str, router: str, address: str) -> str:
 
 def health_check_mac(topology: str, network: str) -> str:
     """Return the first of the 256 source MAC addresses of the health checks in a network."""
-    return derived_mac(topology, f"health-check::{network}")[:-2] + "00"
+    first_five_bytes, _, _ = derived_mac(topology, f"health-check::{network}").rpartition(":")
+    return f"{first_five_bytes}:00"
 
 
 def probe_mac(topology: str, host: str) -> str:

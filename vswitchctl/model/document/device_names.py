@@ -16,7 +16,8 @@ IFNAME_MAX: Final = 15
 def device_name(topology: str, text: str, peer: str) -> str:
     """Build a stable device name of at most 15 characters from the start of `text` and a hash."""
     digest = hashlib.blake2b(f"{topology}/{text}/{peer}".encode(), digest_size=4).hexdigest()[:6]
-    readable = re.sub(r"[^A-Za-z0-9]", "", text)[: IFNAME_MAX - 7] or "v"
+    room = IFNAME_MAX - len(f"-{digest}")
+    readable = re.sub(r"[^A-Za-z0-9]", "", text)[:room] or "v"
     return f"{readable}-{digest}"
 
 

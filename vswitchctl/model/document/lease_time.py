@@ -25,8 +25,10 @@ def parse_seconds(text: str) -> int | None:
     if not re.fullmatch(f"(?:{_TERM}){{1,5}}", text):
         return None
     terms = re.findall(_TERM, text)
-    if len(terms) > 1 and not terms[-1][1]:  # Reject '1h30', because the unit of 30 is ambiguous.
+    _, last_unit = terms[-1]
+    if len(terms) > 1 and not last_unit:  # Reject '1h30', because the unit of 30 is ambiguous.
         return None
+    # The first letter identifies a unit, and a number without a unit means seconds.
     return int(sum(Fraction(number) * _UNITS[unit[:1] or "s"] for number, unit in terms))
 
 

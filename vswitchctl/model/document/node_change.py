@@ -50,7 +50,8 @@ class NodeDocument(BaseModel):
         for interface in data["node"].get("interfaces", {}).values():
             chosen = interface.pop("chosen", None)
             if chosen is not None:
-                interface["ip"] = [text for text in interface.get("ip", ()) if text not in chosen] + ["auto"]
+                declared = [text for text in interface.get("ip", ()) if text not in chosen]
+                interface["ip"] = [*declared, "auto"]
         return data
 
 

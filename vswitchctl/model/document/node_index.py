@@ -46,7 +46,7 @@ def index_nodes(_: Topology, appended: Appended[NodeIndex]) -> NodeIndex:
 
 
 def with_appended(lists: Mapping[str, list[T]], more: Mapping[str, list[T]]) -> dict[str, list[T]]:
-    """Return longer copies of the lists that have more items, and the other lists themselves."""
+    """Return `lists` with the items of `more` appended under each key. No list is modified in place."""
     result = dict(lists)
     for key, items in more.items():
         result[key] = lists[key] + items if key in lists else items

@@ -539,7 +539,15 @@ Node = Annotated[
     Field(discriminator="kind"),
 ]
 
-NODE_KINDS: Final[Mapping[str, type[BaseModel]]] = {
-    get_args(model.model_fields["kind"].annotation)[0]: model for model in get_args(get_args(Node)[0])
-}
+
+def _index_node_kinds() -> dict[str, type[BaseModel]]:
+    union, _ = get_args(Node)
+    models = {}
+    for model in get_args(union):
+        (kind,) = get_args(model.model_fields["kind"].annotation)  # For example, `Literal["bridge"]`.
+        models[kind] = model
+    return models
+
+
+NODE_KINDS: Final[Mapping[str, type[BaseModel]]] = _index_node_kinds()
 """Maps each value of a node's `kind` key to the model class for that kind."""

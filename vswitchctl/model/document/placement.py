@@ -106,13 +106,13 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
     # Place each node without an explicit host on the host of its neighbour.
     # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
     queue = list(node_hosts)
-    for bridge in queue:
+    for placed in queue:
         if not unplaced:
             break
-        for name in neighbours.get(bridge, ()):
+        for name in neighbours.get(placed, ()):
             if name in unplaced:
                 unplaced.remove(name)
-                node_hosts[name] = node_hosts[bridge]
+                node_hosts[name] = node_hosts[placed]
                 queue.append(name)
     if only_host is not None:
         nodes = topology.nodes.items()
@@ -158,7 +158,10 @@ def is_here(place: str | None, host: str, home: str) -> bool:
 
     An empty location defaults to `home`. If both are empty, every host matches.
     """
-    return place is not None and (place or home or host) == host
+    if place is None:
+        return False
+    location = place or home
+    return not location or location == host
 
 
 def local_part(topology: Topology, host: str, home: str) -> Topology:
@@ -215,9 +218,9 @@ def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
         for end, peer in link.ways:
             mesh = topology.nodes.get(peer)
             if isinstance(mesh, Overlay):
-                yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], number, peer)
+                yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], link=number, mesh=peer)
             elif isinstance(topology.nodes.get(end), Bridge):
-                yield TunnelEnd(end, kind, link.port or UDP_PORTS[kind], number, "")
+                yield TunnelEnd(end, kind, link.port or UDP_PORTS[kind], link=number, mesh="")
 
 
 def tunnel_kind(topology: Topology, link: Link, places: Mapping[str, str]) -> str:

@@ -117,7 +117,8 @@ def _parse_rate(value: Any) -> str:
         )
     number, unit = _split_number_and_unit(_text(value), _BITS)
     # Convert rates such as 4.1mbit to kbit, to avoid a rounding bug in older vswitchctl releases.
-    return number + unit if int(float(number) * _BITS[unit]) == bits else f"{bits // 1000}kbit"
+    is_exact_as_float = int(float(number) * _BITS[unit]) == bits
+    return number + unit if is_exact_as_float else f"{bits // 1000}kbit"
 
 
 def _parse_burst(value: Any) -> str:
@@ -172,7 +173,7 @@ class BothWays(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     @model_validator(mode="after")
-    def _any(self) -> BothWays:
+    def _require_a_direction(self) -> BothWays:
         if all(value is None for _, value in self):
             raise ValueError(
                 "the limit has no value for either direction; write {in: ...}, {out: ...} or both"
@@ -253,11 +254,13 @@ class Storm(BaseModel):
 
     def over(self, default: Storm) -> Storm:
         """Return these storm control limits, with each unset limit taken from `default`."""
-        overrides = {name: value for name, value in self if value is not None} if self else None
-        return default.model_copy(update=overrides) if overrides else default
+        if not self:
+            return default
+        overrides = {name: value for name, value in self if value is not None}
+        return default.model_copy(update=overrides)
 
     def __bool__(self) -> bool:
-        return not (self.broadcast is self.multicast is self.unknown_unicast is None)
+        return self.broadcast is not None or self.multicast is not None or self.unknown_unicast is not None
 
 
 class Qos(Entity):

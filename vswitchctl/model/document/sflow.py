@@ -48,6 +48,7 @@ def parse_collector(text: str) -> Collector:
             "a collector must be an IP address with an optional port; write it as 192.0.2.9, "
             '192.0.2.9:6343 or "[2001:db8::9]:6343"'
         ) from None
+    # Python counts the IPv6 loopback address as reserved.
     is_reserved = address.is_reserved and not address.is_loopback
     if address.is_unspecified or address.is_multicast or address.is_link_local or is_reserved or "%" in host:
         raise ValueError("a collector needs a unicast address that is not link-local; write another address")

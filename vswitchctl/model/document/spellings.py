@@ -37,7 +37,7 @@ def _clean_address(value: str, info: ValidationInfo) -> str:
 
 
 _HOST_BITS: Final = {
-    family: {str(length): (1 << bits - length) - 1 for length in range(bits + 1)}
+    family: {str(length): (1 << (bits - length)) - 1 for length in range(bits + 1)}
     for family, bits in ((AF_INET, 32), (AF_INET6, 128))
 }
 """A lookup table of inverted netmasks. For example, `_HOST_BITS[AF_INET]['24']` is 0xff."""
@@ -63,8 +63,10 @@ def as_numbers(text: str) -> tuple[int, int] | None:
 
 def _parse_subnet(value: str, info: ValidationInfo, what: str) -> str:
     numbers = as_numbers(value)
-    if numbers is not None and not numbers[0] & numbers[1]:
-        return value
+    if numbers is not None:
+        number, host_mask = numbers
+        if not number & host_mask:  # The text is already a subnet in standard form.
+            return value
     text = _clean_address(value, info)
     try:
         network = ip_network(text)
@@ -80,7 +82,8 @@ def _parse_subnet(value: str, info: ValidationInfo, what: str) -> str:
 
 def ends_in_zero(address: IPv4Address | IPv6Address) -> bool:
     """Check whether an IP address ends in .0 or :0, and therefore looks like a subnet address."""
-    return int(address) & (0xFF if address.version == 4 else 0xFFFF) == 0
+    last_part_mask = 0xFF if address.version == 4 else 0xFFFF
+    return (int(address) & last_part_mask) == 0
 
 
 def probable_length(address: IPv4Address | IPv6Address) -> int:

@@ -142,6 +142,7 @@ def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network
     for node in nodes.values():
         if isinstance(node, (Namespace, Vm)):
             trunks = sum(interface.trunk is not None for interface in node.interfaces.values())
+            # The node's interfaces may already include the generated ones, which are not new.
             added += max(0, trunks * tenant_networks[node.tenant] - len(node.interfaces))
     if added > MAX_TRUNK_INTERFACES:
         raise ValueError(
@@ -237,6 +238,7 @@ class Topology(Entity):
                         shared_with_host=lan.shared_with_host,
                     )
                     links[number] = link.model_copy(update={"ends": (end, name)})
+        # An uplink that names no networks inherits those of its LAN.
         for name, node in nodes.items():
             lan = lans.get(node.lan or "") if isinstance(node, Uplink) else None
             if isinstance(node, Uplink) and lan and not (node.network or node.trunk):
@@ -249,12 +251,13 @@ class Topology(Entity):
     @classmethod
     def _with_trunks(cls, nodes: dict[str, Node], info: ValidationInfo) -> dict[str, Node]:
         """Expand each `trunk: all` key into VLAN interfaces."""
+        # A stored topology already contains its VLAN interfaces.
         networks = {} if info.context is STORED else info.data.get("networks", {})
-        networks = {name: network for name, network in networks.items() if network.vlan is not None}
-        if networks:
-            _refuse_large_trunks(nodes, networks)
+        tagged = {name: network for name, network in networks.items() if network.vlan is not None}
+        if tagged:
+            _refuse_large_trunks(nodes, tagged)
         return {
-            name: with_trunk(node, networks) if networks and isinstance(node, EndpointNode) else node
+            name: with_trunk(node, tagged) if tagged and isinstance(node, EndpointNode) else node
             for name, node in nodes.items()
         }
 
@@ -391,5 +394,6 @@ def count_of(topology: Topology) -> int:
 
     To save time, the function assumes one interface per link instead of counting the interfaces.
     """
-    sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
-    return sum(len(getattr(topology, name)) for name in sections)
+    sections = "hosts", "tenants", "networks", "nodes", "links", "acls", "routers"
+    estimated_interfaces = len(topology.links)
+    return estimated_interfaces + sum(len(getattr(topology, name)) for name in sections)

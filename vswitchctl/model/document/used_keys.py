@@ -40,11 +40,13 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
             options = declared.options
             values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
             items = _unpack(values) if declared.containers else values
-            uses = (
-                map(options.since_if, items) if options.since_if else (value != default for value in values)
-            )
-            if options.since is not None and any(uses):
-                yield options.since, declared.name
+            if options.since is not None:
+                if options.since_if:
+                    needs_release = any(map(options.since_if, items))
+                else:
+                    needs_release = any(value != default for value in values)
+                if needs_release:
+                    yield options.since, declared.name
             if declared.models:
                 yield from _find_releases(items)
 

@@ -32,7 +32,7 @@ def tag_of(name: str) -> int:
     """Return the VLAN ID in a name such as 'eth0.101', or 0 if the name ends in no valid VLAN ID."""
     digits = name.rpartition(".")[2]
     tag = int(digits) if digits.isascii() and digits.isdecimal() and len(digits) <= 4 else 0
-    return tag if tag in TAGS and str(tag) == digits else 0
+    return tag if tag in TAGS and str(tag) == digits else 0  # The comparison rejects leading zeros.
 
 
 def nic_of(name: str) -> str:

@@ -37,11 +37,11 @@ class BondState(NamedTuple):
         """Return a summary of the bond's members, such as 'wan0 active, wan1 down'."""
         texts = []
         for member in self.members:
-            words = [member.name, self._word(member)]
+            words = [member.name, self._describe_status(member)]
             texts.append(" ".join(word for word in words if word))
         return ", ".join(texts)
 
-    def _word(self, member: BondMember) -> str:
+    def _describe_status(self, member: BondMember) -> str:
         if not member.up:
             return "down"
         if member.partner is False:

@@ -39,7 +39,7 @@ def format_port_settings(vlans: Iterable[PortVlan], *, isolated: bool) -> str:
 
 
 def _format_flags(vlan: PortVlan) -> str:
-    flags = "p" * vlan.pvid + "u" * vlan.untagged
+    flags = ("p" if vlan.pvid else "") + ("u" if vlan.untagged else "")
     return f":{flags}" if flags else ""
 
 

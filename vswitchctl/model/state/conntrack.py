@@ -100,6 +100,7 @@ def protocol_number(protocol: str) -> int | None:
 
 
 _ICMP_REQUESTS = frozenset({8, 13, 15})
+"""The ICMP types of echo, timestamp and information requests (RFC 792)."""
 
 Translated = tuple[Literal["src", "dst"], ...]
 """The kinds of NAT that apply to a connection: 'src' (SNAT), 'dst' (DNAT), both or neither."""
@@ -156,11 +157,15 @@ class Connection(NamedTuple):
         """
         original = self.original
         reply = self.reply
-        ids = (0, 0) if original.icmp is None or reply.icmp is None else (original.icmp[0], reply.icmp[0])
-        source = (original.source, original.source_port, ids[0])
+        # For ICMP, source NAT rewrites the identifier instead of a port.
+        original_id = reply_id = 0
+        if original.icmp is not None and reply.icmp is not None:
+            original_id, _, _ = original.icmp
+            reply_id, _, _ = reply.icmp
+        source = (original.source, original.source_port, original_id)
         destination = (original.destination, original.destination_port)
         return _TRANSLATED[
-            source != (reply.destination, reply.destination_port, ids[1]),
+            source != (reply.destination, reply.destination_port, reply_id),
             destination != (reply.source, reply.source_port),
         ]
 
@@ -177,5 +182,8 @@ class Connection(NamedTuple):
         vSwitch 3.1 (see reverse_icmp_type in lib/conntrack.c).
         """
         if self.protocol == "icmp":
-            return self.original.icmp is not None and self.original.icmp[1] in _ICMP_REQUESTS
+            if self.original.icmp is None:
+                return False
+            _, icmp_type, _ = self.original.icmp
+            return icmp_type in _ICMP_REQUESTS
         return self.protocol in PROTOCOL_NUMBERS and self.protocol != "icmpv6"

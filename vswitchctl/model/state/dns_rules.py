@@ -37,7 +37,9 @@ def covering_patterns(name: str) -> Iterator[str]:
 
 def name_number(pattern: str) -> int:
     """Return the 31-bit number that stands for a name of a rule in flows and connection labels."""
-    return int.from_bytes(blake2b(pattern.encode(), digest_size=4).digest(), "big") >> 1 or 1
+    digest = blake2b(pattern.encode(), digest_size=4).digest()
+    number = int.from_bytes(digest, "big") >> 1
+    return number or 1  # In a label, 0 means that there is no name.
 
 
 def number_in_label(label: int) -> int:
@@ -67,12 +69,16 @@ class ClosedAddresses:
 
     def __init__(self, subnets: Iterable[str]) -> None:
         prefixes = map(ip_network, subnets)
-        self._ranges = sorted((one.version, int(one[0]), int(one[-1])) for one in prefixes)
+        self._ranges = sorted((prefix.version, int(prefix[0]), int(prefix[-1])) for prefix in prefixes)
+        """The IP version, the first address and the last address of each subnet."""
 
     def __contains__(self, text: str) -> bool:
         address = ip_address(text)
+        # Only the last subnet that begins at or before the address can contain it.
         index = bisect_right(self._ranges, (address.version, int(address) + 1))
-        version, _, last = self._ranges[index - 1] if index else (0, 0, 0)
+        if index == 0:
+            return False
+        version, _, last = self._ranges[index - 1]
         return version == address.version and int(address) <= last
 
 

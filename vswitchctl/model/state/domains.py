@@ -286,5 +286,14 @@ class VmFacts:
             return VmFacts()
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}
         unread = {name: reason for name, reason in self.unread.items() if name in domains}
+        # The names are needed only to explain why a VM is missing.
         names = {} if domains <= self.domains else self.names
-        return VmFacts(vifs, self.domains & domains, self.silent, self.held, unread, names, self.admission)
+        return VmFacts(
+            vifs=vifs,
+            domains=self.domains & domains,
+            silent=self.silent,
+            held=self.held,
+            unread=unread,
+            names=names,
+            admission=self.admission,
+        )

@@ -1,4 +1,7 @@
-"""The addresses from which the flows of an exit host keep the endpoints away."""
+"""The addresses of hosts that endpoints must not reach through an exit host.
+
+An exit host forwards the traffic of a router with `through_host` to the outside.
+"""
 
 from __future__ import annotations
 

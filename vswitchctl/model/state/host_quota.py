@@ -36,6 +36,7 @@ def find_exceeded_quota(
         return ""
     kept = _parse(held)
     added = _parse(new)
+    # A span has the first and the last address of a range, or only one item for a single address.
     spans = [sorted(_parse(text.split("-"))) for text in ranges]
     for subnet in (ip_network(text, strict=False) for text in subnets):
         first = _Address(subnet.version, int(subnet.network_address))

@@ -90,7 +90,9 @@ class Stored:
     @property
     def hosts(self) -> frozenset[str]:
         """Return the hosts that the topology runs on. An empty set means any host."""
-        return frozenset(self.topology.hosts or filter(None, [self.home]))
+        if self.topology.hosts:
+            return frozenset(self.topology.hosts)
+        return frozenset([self.home] if self.home else [])
 
     def concerns(self, host: str) -> bool:
         """Check whether a part of the topology runs on the given host or remote switch."""
@@ -148,7 +150,10 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
             links += part.links
     interfaces = topology.model_copy(update={"nodes": nodes}).endpoints()
     networks = {interface.network for interface in interfaces.values()}
-    networks |= {getattr(topology.nodes[name], "network", None) or "" for name in nodes} - {""}
+    for node in nodes.values():
+        network = getattr(node, "network", None)  # For example, an uplink can carry a single network.
+        if network:
+            networks.add(network)
     tenants = {topology.networks[name].tenant for name in networks if name in topology.networks}
     routers = (name for name, router in topology.routers.items() if not networks.isdisjoint(router.networks))
     entities = [Section.HOSTS.id(host)] if host in topology.hosts else []

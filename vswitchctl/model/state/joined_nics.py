@@ -190,7 +190,8 @@ def network_uuid(topology: str, network: str) -> str:
 
 def is_ours(uuid: str) -> bool:
     """Check whether vswitchctl created the libvirt network with this UUID."""
-    return uuid.replace("-", "").startswith(_UUID_PREFIX.hex()) and uuid[14:15] == "8"
+    version_digit = uuid[14:15]
+    return uuid.replace("-", "").startswith(_UUID_PREFIX.hex()) and version_digit == "8"
 
 
 def network_bridge(topology: str, network: str) -> str:

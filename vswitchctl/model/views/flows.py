@@ -106,6 +106,7 @@ class FlowView(OnHost):
 
     @property
     def place(self) -> FlowPlace:
+        # The priority is negated, so that the highest priority sorts first.
         return self.bridge, self.table_id, -self.priority, self._match
 
     def structured(self) -> FlowView:

@@ -68,7 +68,9 @@ def merge_interruptions(interruptions: Iterable[InterruptionView]) -> tuple[Inte
     for entry in interruptions:
         key = entry.kind, entry.entity, entry.endpoints, entry.addresses, entry.route or entry.message
         merged[key] = _merge(merged[key], entry) if key in merged else entry
-    return tuple(sorted(merged.values(), key=lambda entry: entry.kind == InterruptionKind.UNKNOWN))
+    known = [entry for entry in merged.values() if entry.kind != InterruptionKind.UNKNOWN]
+    unknown = [entry for entry in merged.values() if entry.kind == InterruptionKind.UNKNOWN]
+    return (*known, *unknown)
 
 
 def _merge(first: InterruptionView, second: InterruptionView) -> InterruptionView:

@@ -182,7 +182,7 @@ class MigrationView(View):
 
     def told(self, source: Departure) -> MigrationView:
         """Return a copy of this migration record, updated with the details that the source host sent."""
-        if source.handover == self.id:
+        if source.handover == self.id:  # An aborted migration has no handover, so it is reported by its ID.
             aborted = f"a user aborted the migration before the switch-over from host {self.from_host}"
             return self.model_copy(update={"reason": aborted} if self.outcome is Outcome.FAILED else {})
         handover_ms = self.at(Step.HANDED_OVER) or 0

@@ -305,9 +305,11 @@ class OutsideView(View):
     @property
     def text(self) -> str:
         """Describe the NAT path between the endpoint and the outside network in one line of text."""
-        address = f"{'IPv6' if ':' in self.address else 'NAT'} address {self.address}"
+        is_ipv6 = ":" in self.address
         if self.through_host:
-            address = f"the host's IPv{6 if ':' in self.address else 4} address"
+            address = f"the host's IPv{6 if is_ipv6 else 4} address"
+        else:
+            address = f"{'IPv6' if is_ipv6 else 'NAT'} address {self.address}"
         if self.incoming:
             path = f"inbound connections that reach endpoint {self.endpoint} through {address}"
             path += f", {self.service}" if self.service else ""
