@@ -66,26 +66,27 @@ def tuple_columns(name: str, members: Sequence[Ends]) -> Columns:
     The keys of the result begin with `name`, and have these suffixes:
 
     - `_source` and `_destination` for the IP addresses
-    - `_low` for the source ports, or the ICMP identifiers
-    - `_high` for the destination ports, or the ICMP types and codes
+    - `_source_port` for the source ports, or the ICMP identifiers
+    - `_destination_port` for the destination ports, or the ICMP types and codes
     """
     if members[0].icmp is None:
-        low = [connection.source_port for connection in members]
-        high = [connection.destination_port for connection in members]
+        source_ports = [ends.source_port for ends in members]
+        destination_ports = [ends.destination_port for ends in members]
     else:
-        low = [connection.icmp[0] for connection in members if connection.icmp]
-        high = [connection.icmp[1] << 8 | connection.icmp[2] for connection in members if connection.icmp]
+        icmp_fields = [ends.icmp for ends in members if ends.icmp]
+        source_ports = [identifier for identifier, _, _ in icmp_fields]
+        destination_ports = [(icmp_type << 8) | code for _, icmp_type, code in icmp_fields]
     return {
-        f"{name}_source": [_address_to_int(connection.source) for connection in members],
-        f"{name}_destination": [_address_to_int(connection.destination) for connection in members],
-        f"{name}_low": low,
-        f"{name}_high": high,
+        f"{name}_source": [_address_to_int(ends.source) for ends in members],
+        f"{name}_destination": [_address_to_int(ends.destination) for ends in members],
+        f"{name}_source_port": source_ports,
+        f"{name}_destination_port": destination_ports,
     }
 
 
 def slot(octets: int, name: str) -> tuple[Part, ...]:
     """Return a named placeholder for an integer of `octets` bytes in a binary message template."""
-    return number(octets, Var(name), limit=(1 << 8 * octets) - 1)
+    return number(octets, Var(name), limit=(1 << (8 * octets)) - 1)
 
 
 def can_write(connection: Connection) -> bool:
@@ -103,7 +104,7 @@ def _unsupported_reason(connection: Connection) -> str:
     reply = connection.reply
     is_ipv6 = ":" in original.source
     same_family = (
-        is_ipv6 is (":" in original.destination) is (":" in reply.source) is (":" in reply.destination)
+        is_ipv6 == (":" in original.destination) == (":" in reply.source) == (":" in reply.destination)
     )
     if protocol in ("tcp", "udp"):
         is_supported = original.icmp is None and reply.icmp is None
@@ -112,8 +113,10 @@ def _unsupported_reason(connection: Connection) -> str:
         is_known = protocol_number(protocol) is not None and original.icmp is None and reply.icmp is None
         is_supported = is_known and bool(connection.mark & ENDED) and not connection.translated
     else:
-        is_echo_request = original.icmp is not None and original.icmp[1] == ECHO_REQUEST_TYPES.get(protocol)
-        is_supported = is_echo_request and reply.icmp is not None and is_ipv6 is (protocol == "icmpv6")
+        # Of ICMP, only pings are supported. SCTP has no echo request type, so it is never supported.
+        _, icmp_type, _ = original.icmp or (None, None, None)
+        is_echo_request = icmp_type is not None and icmp_type == ECHO_REQUEST_TYPES.get(protocol)
+        is_supported = is_echo_request and reply.icmp is not None and is_ipv6 == (protocol == "icmpv6")
     return "" if is_supported and same_family else UNSUPPORTED_PROTOCOL.format(protocol)
 
 

@@ -24,7 +24,9 @@ def dump_connections(
     connections name their control connection, and the counters are left out. Raises Unreachable or UserError
     if the dump fails.
     """
-    selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= MAX_SEPARATE_DUMPS else [[]]
+    dumps_whole_table = len(zones) > MAX_SEPARATE_DUMPS
+    no_selector: list[str] = []
+    selectors = [no_selector] if dumps_whole_table else [[f"zone={zone}"] for zone in sorted(zones)]
     for selector in selectors:
         text = appctl("dpctl/dump-conntrack", "-m" if parents else "-s", f"{kind}@ovs-{kind}", *selector)
         try:

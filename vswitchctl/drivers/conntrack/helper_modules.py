@@ -43,4 +43,5 @@ def _is_loadable(module: str, root: Path) -> bool:
     # A blacklisted kernel module cannot be loaded, and modprobe prints nothing for it.
     # An 'install' line means that modprobe would run a custom command and not load the module.
     steps = plan.stdout.splitlines()
-    return bool(steps) and steps[-1].startswith("builtin" if is_locked else ("builtin", "insmod"))
+    usable_steps = ("builtin",) if is_locked else ("builtin", "insmod")
+    return bool(steps) and steps[-1].startswith(usable_steps)

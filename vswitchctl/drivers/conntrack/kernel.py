@@ -75,7 +75,8 @@ def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
             connection for connection, code in errors if code == errno.EOPNOTSUPP and connection.translated
         }
         errors = [(connection, code) for connection, code in errors if connection not in existing]
-        errors += _send_requests(channel, group_by_shape(existing)[0], zone, create=False)
+        existing_shapes, _ = group_by_shape(existing)
+        errors += _send_requests(channel, existing_shapes, zone, create=False)
     return untransferable + Counter(f"refused by the kernel: {os.strerror(code)}" for _, code in errors)
 
 
@@ -98,9 +99,10 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
     translated_ends = shape.nat if create else ()
     columns: Columns = {
         "mark": [connection.mark for connection in members],
+        # The kernel expects the labels in little-endian order, whereas a slot is big-endian.
         "labels": [int.from_bytes(connection.labels.to_bytes(16, "little"), "big") for connection in members],
-        **tuple_columns("there", [connection.original for connection in members]),
-        **(tuple_columns("back", [connection.reply for connection in members]) if translated_ends else {}),
+        **tuple_columns("original", [connection.original for connection in members]),
+        **(tuple_columns("reply", [connection.reply for connection in members]) if translated_ends else {}),
     }
     status = ct.IPS_SEEN_REPLY | ct.IPS_ASSURED | ct.IPS_CONFIRMED
     body = [
@@ -124,11 +126,11 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_REPLY"], flags),
         ]
         body += _nested(CTA["CTA_PROTOINFO"], *_nested(INFO["CTA_PROTOINFO_TCP"], *tcp))
-    kind = NFNL_SUBSYS_CTNETLINK << 8 | ct.IPCTNL_MSG_CT_NEW
+    kind = (NFNL_SUBSYS_CTNETLINK << 8) | ct.IPCTNL_MSG_CT_NEW
     request_flags = NLM_F_REQUEST | NLM_F_ACK | (NLM_F_CREATE if create else 0)
-    head = HEADER.pack(20 + size(body), kind, request_flags, 0, 0)
-    family = bytes([socket.AF_INET if shape.version == 4 else socket.AF_INET6, 0, 0, 0])
-    layout = Layout([head + family, *body], list(columns))
+    nfgenmsg = bytes([socket.AF_INET if shape.version == 4 else socket.AF_INET6, 0, 0, 0])
+    head = HEADER.pack(HEADER.size + len(nfgenmsg) + size(body), kind, request_flags, 0, 0)
+    layout = Layout([head + nfgenmsg, *body], list(columns))
     return list(layout.many(list(columns.values()), len(members)))
 
 
@@ -138,19 +140,20 @@ def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
     The kernel expects ranges, so each value is sent as both the minimum and the maximum (nf_nat_setup_info in
     net/netfilter/nf_nat_core.c).
     """
-    side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-    if shape.protocol in ECHO_REQUEST_TYPES:
-        port = "low"  # NAT rewrites the ICMP identifier in place of a port.
+    # A reply goes to the translated source, and comes from the translated destination.
+    reply_end = "destination" if rewritten == "src" else "source"
+    # For ICMP, NAT rewrites the identifier, which is stored in the column of the source ports.
+    port_end = "source" if shape.protocol in ECHO_REQUEST_TYPES else reply_end
     address_bytes, version = (4, "V4") if shape.version == 4 else (16, "V6")
-    address = slot(address_bytes, f"back_{side}")
-    number = slot(2, f"back_{port}")
+    address = slot(address_bytes, f"reply_{reply_end}")
+    port = slot(2, f"reply_{port_end}_port")
     return [
         *_attribute(NAT[f"CTA_NAT_{version}_MINIP"], *address),
         *_attribute(NAT[f"CTA_NAT_{version}_MAXIP"], *address),
         *_nested(
             NAT["CTA_NAT_PROTO"],
-            *_attribute(PORTS["CTA_PROTONAT_PORT_MIN"], *number),
-            *_attribute(PORTS["CTA_PROTONAT_PORT_MAX"], *number),
+            *_attribute(PORTS["CTA_PROTONAT_PORT_MIN"], *port),
+            *_attribute(PORTS["CTA_PROTONAT_PORT_MAX"], *port),
         ),
     ]
 
@@ -161,10 +164,10 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
     For the reply direction, source and destination are swapped.
     """
     address_bytes, family = (4, "CTA_IP_V4") if shape.version == 4 else (16, "CTA_IP_V6")
-    source = slot(address_bytes, "there_source")
-    destination = slot(address_bytes, "there_destination")
-    low = slot(2, "there_low")
-    high = slot(2, "there_high")
+    source = slot(address_bytes, "original_source")
+    destination = slot(address_bytes, "original_destination")
+    source_port = slot(2, "original_source_port")
+    destination_port = slot(2, "original_destination_port")
     if reply:
         source, destination = destination, source
     addresses = [
@@ -175,7 +178,7 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
     if shape.protocol in ECHO_REQUEST_TYPES:
         kind = "CTA_PROTO_ICMP" if shape.version == 4 else "CTA_PROTO_ICMPV6"
         protocol += [
-            *_attribute(PROTO[f"{kind}_ID"], *low),
+            *_attribute(PROTO[f"{kind}_ID"], *source_port),
             *_attribute(
                 PROTO[f"{kind}_TYPE"],
                 bytes([(ECHO_REPLY_TYPES if reply else ECHO_REQUEST_TYPES)[shape.protocol]]),
@@ -184,10 +187,10 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
         ]
     else:
         if reply:
-            low, high = high, low
+            source_port, destination_port = destination_port, source_port
         protocol += [
-            *_attribute(PROTO["CTA_PROTO_SRC_PORT"], *low),
-            *_attribute(PROTO["CTA_PROTO_DST_PORT"], *high),
+            *_attribute(PROTO["CTA_PROTO_SRC_PORT"], *source_port),
+            *_attribute(PROTO["CTA_PROTO_DST_PORT"], *destination_port),
         ]
     return [*_nested(TUPLE["CTA_TUPLE_IP"], *addresses), *_nested(TUPLE["CTA_TUPLE_PROTO"], *protocol)]
 

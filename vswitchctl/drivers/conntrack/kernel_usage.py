@@ -41,7 +41,8 @@ def evict(zones: Collection[int], count: int) -> int:
     """
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         candidates = (_deletion(entry) for entry in _entries(channel) if _zone_of(entry) in zones)
-        return channel.run([request for _, request in heapq.nsmallest(count, candidates)]).count(None)
+        errors = channel.run([request for _, request in heapq.nsmallest(count, candidates)])
+        return errors.count(None)
 
 
 def _entries(channel: Channel) -> Iterator[bytes]:
@@ -56,7 +57,7 @@ def _zone_of(entry: bytes) -> int:
         length, kind = ATTRIBUTE.unpack_from(entry, offset)
         if kind & NLA_TYPE_MASK == _ZONE:
             return int.from_bytes(entry[offset + ATTRIBUTE.size : offset + length])
-        offset += length + 3 & ~3
+        offset += (length + 3) & ~3  # Skip the padding to a multiple of 4 bytes.
     return 0
 
 
@@ -69,5 +70,5 @@ def _deletion(entry: bytes) -> tuple[int, bytes]:
 
 
 def _request(command: int, flags: int, body: bytes) -> bytes:
-    kind = NFNL_SUBSYS_CTNETLINK << 8 | command
+    kind = (NFNL_SUBSYS_CTNETLINK << 8) | command
     return HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | flags, 0, 0) + body

@@ -66,12 +66,13 @@ def _unsupported_nat_reason(connection: Connection) -> str:
 
 
 def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeholders: bool) -> Packets:
+    # `first` is the direction of the first dummy packet, and `second` is that of its answer.
     first = [connection.original for connection in members]
     second = [connection.reply for connection in members]
-    needs_renewal = placeholders and shape.protocol == "tcp" and not shape.nat
-    if needs_renewal:
+    is_placeholder = placeholders and shape.protocol == "tcp" and not shape.nat
+    if is_placeholder:
         first, second = second, first
-    extra_mark = CARRIED if needs_renewal else 0
+    extra_mark = CARRIED if is_placeholder else 0
     columns: Columns = {
         "mark": [connection.mark | extra_mark for connection in members],
         "labels": [connection.labels for connection in members],
@@ -107,9 +108,10 @@ def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[
 def _nat(shape: Shape) -> Iterator[Action]:
     """Yield the NAT action, which takes the translated address and port from the reply tuple."""
     for rewritten in shape.nat:
-        side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-        nat_port = None if shape.protocol in ECHO_REQUEST_TYPES else Var(f"second_{port}")
-        yield nat(rewritten, shape.version, Var(f"second_{side}"), nat_port)
+        # A reply goes to the translated source, and comes from the translated destination.
+        reply_end = "destination" if rewritten == "src" else "source"
+        nat_port = None if shape.protocol in ECHO_REQUEST_TYPES else Var(f"second_{reply_end}_port")
+        yield nat(rewritten, shape.version, Var(f"second_{reply_end}"), nat_port)
 
 
 def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
@@ -121,9 +123,11 @@ def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
         kind = f.ICMP_TYPE if shape.version == 4 else f.ICMPV6_TYPE
         yield set_field(kind, ECHO_REPLY_TYPES[shape.protocol])
     elif shape.protocol in ("tcp", "udp"):
-        ports = (f.TCP_SRC, f.TCP_DST) if shape.protocol == "tcp" else (f.UDP_SRC, f.UDP_DST)
-        yield set_field(ports[0], Var(f"{name}_low"))
-        yield set_field(ports[1], Var(f"{name}_high"))
+        source_field, destination_field = (
+            (f.TCP_SRC, f.TCP_DST) if shape.protocol == "tcp" else (f.UDP_SRC, f.UDP_DST)
+        )
+        yield set_field(source_field, Var(f"{name}_source_port"))
+        yield set_field(destination_field, Var(f"{name}_destination_port"))
 
 
 _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
@@ -132,6 +136,11 @@ _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
 The fields are the sequence numbers (arbitrary), the header length, the ACK flag and the window size.
 """
 
+_IPV4_ETHERNET_HEADER = bytes(12) + b"\x08\x00"
+_IPV6_ETHERNET_HEADER = bytes(12) + b"\x86\xdd"
+_HOP_LIMIT = 64
+
+# These bytes lie between the ports and the checksum. For UDP, they hold the length.
 _FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
 
 
@@ -140,24 +149,27 @@ def _frame(shape: Shape) -> list[Part]:
 
     The IP addresses, ports and checksums are filled in later. Both MAC addresses are zero.
     """
-    low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
+    source_port, destination_port, checksum = (
+        slot(2, name) for name in ("first_source_port", "first_destination_port", "checksum")
+    )
     rest = _FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2))
     if shape.protocol in ECHO_REQUEST_TYPES:
-        body: list[Part] = [*high, *checksum, *low, bytes(2)]
+        type_and_code, identifier = destination_port, source_port
+        body: list[Part] = [*type_and_code, *checksum, *identifier, bytes(2)]
     else:
         urgent_pointer = bytes(2) if shape.protocol == "tcp" else b""
-        body = [*low, *high, rest, *checksum, urgent_pointer]
+        body = [*source_port, *destination_port, rest, *checksum, urgent_pointer]
     address_bytes = 4 if shape.version == 4 else 16
     addresses = [*slot(address_bytes, "first_source"), *slot(address_bytes, "first_destination")]
     if shape.version == 4:
         return [
-            bytes(12) + b"\x08\x00" + _ipv4_header_start(shape),
+            _IPV4_ETHERNET_HEADER + _ipv4_header_start(shape),
             *slot(2, "ip_checksum"),
             *addresses,
             *body,
         ]
-    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), shape.number, 64)
-    return [bytes(12) + b"\x86\xdd" + head, *addresses, *body]
+    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), shape.number, _HOP_LIMIT)
+    return [_IPV6_ETHERNET_HEADER + head, *addresses, *body]
 
 
 def _transport_header_length(shape: Shape) -> int:
@@ -166,7 +178,7 @@ def _transport_header_length(shape: Shape) -> int:
 
 def _ipv4_header_start(shape: Shape) -> bytes:
     """Return the part of the IPv4 header that precedes the checksum (RFC 791 section 3.1)."""
-    return pack(">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, 64, shape.number)
+    return pack(">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, _HOP_LIMIT, shape.number)
 
 
 def _checksums(shape: Shape, columns: Columns) -> Columns:
@@ -179,12 +191,16 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
         sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)
     ]
     body = int.from_bytes(_FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2)), "big")
-    pseudo = 0 if shape.protocol == "icmp" else _transport_header_length(shape) + shape.number
+    # Only the checksum of ICMP for IPv4 does not cover a pseudo-header with the addresses.
+    pseudo_header = 0 if shape.protocol == "icmp" else _transport_header_length(shape) + shape.number
     covered = [0] * len(address_sums) if shape.protocol == "icmp" else address_sums
+    # Negation gives the complement. A result of 0 is sent as 0xFFFF, because 0 means "no checksum" in UDP.
     sums: Columns = {
         "checksum": [
-            -(body + pseudo + addresses + low + high) % 0xFFFF or 0xFFFF
-            for addresses, low, high in zip(covered, columns["first_low"], columns["first_high"], strict=True)
+            (-(body + pseudo_header + addresses + source_port + destination_port) % 0xFFFF) or 0xFFFF
+            for addresses, source_port, destination_port in zip(
+                covered, columns["first_source_port"], columns["first_destination_port"], strict=True
+            )
         ]
     }
     if shape.version == 4:

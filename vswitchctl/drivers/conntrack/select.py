@@ -114,6 +114,7 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
+            # The zone and the other details are left out. Positional arguments keep this loop fast.
             connections.append(Connection(protocol, original, reply, 0, None, mark, labels))
         elif reason:
             skipped[reason] += 1
@@ -125,7 +126,8 @@ def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str])
 
     Raises ValueError if a line of the dump is invalid.
     """
-    present = set(_parse_open_connections(lines)[0])
+    open_connections, _ = _parse_open_connections(lines)
+    present = set(open_connections)
     return tuple(connection for connection in wanted if connection not in present)
 
 
@@ -143,6 +145,7 @@ def is_open(connection: Connection) -> bool:
 
 
 def _key(connection: Connection) -> tuple[object, ...]:
+    """Return the fields that identify a connection: its protocol, original tuple and reply tuple."""
     return connection[:3]
 
 

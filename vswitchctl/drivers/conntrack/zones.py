@@ -74,7 +74,8 @@ class Conntrack:
         if self._kind == "system":
             put(marked, zone)
         else:
-            self._openflow.send_packets(self._bridge, build_packets(marked, zone, placeholders=False)[0])
+            frames, _ = build_packets(marked, zone, placeholders=False)
+            self._openflow.send_packets(self._bridge, frames)
 
     def end(self, zone: int, connections: Iterable[Connection]) -> None:
         """Delete the conntrack entries of the given connections.

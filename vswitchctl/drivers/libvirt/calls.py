@@ -45,7 +45,8 @@ def addresses(domain: Any, macs: Set[str], *, agent: bool) -> dict[str, Addresse
     """
     by_mac: dict[str, Addresses] = {}
     for name, source in ADDRESS_SOURCES:
-        if (name == "agent" and not agent) or by_mac.keys() >= macs:
+        knows_all_nics = by_mac.keys() >= macs
+        if knows_all_nics or (name == "agent" and not agent):
             continue
         try:
             reported = domain.interfaceAddresses(source)
@@ -102,12 +103,12 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
             f"domain '{domain.name}' has no NIC with the MAC address {mac}", _mac_address_hint(domain)
         )
     flags = _affect_flags(domain, config)
-    for flag, inactive in (
+    for flag, xml_flags in (
         (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
         (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
     ):
         # Detach the NIC in two steps, because a domain's live XML and persistent XML can differ.
-        element = xml.nic_detach_xml(handle.XMLDesc(inactive), mac) if flags & flag else ""
+        element = xml.nic_detach_xml(handle.XMLDesc(xml_flags), mac) if flags & flag else ""
         if element:
             handle.detachDeviceFlags(element, flag)
 

@@ -105,25 +105,26 @@ class Connection:
         self._on_change = on_change
         self._on_leaving = on_leaving or on_change
         self._wake = threading.Condition()
-        self._dirty: set[str] = set()
+        self._dirty: set[str] = set()  # These domains must be read again.
         self._listed: dict[str, Listed] = {}
-        self._leaving: set[str] = set()
-        self._asked: set[str] = set()
-        self._coming: set[str] = set()
+        self._leaving: set[str] = set()  # Their pause for a migration is not yet in the cache.
+        self._asked: set[str] = set()  # `ask_incoming` was called for these starting domains.
+        self._coming: set[str] = set()  # The check has found that these domains are migrating here.
         self._check_queue = deque[str]()
         self._is_checking = False
         self._all_dirty = True
-        self._starting = False
-        self._lost = ""
+        self._must_find_started = False
+        self._loss_reason = ""
         self._closing = False
-        self._delay = 0.0
+        self._reconnect_delay = 0.0
         self._connection: Any = None
         self._readers: ReaderPool[Domain | None] | None = None
         self._networks: NetworkReader | None = None
         self._unsubscribers: list[Callable[[], object]] = []
-        self._refreshes = self._refreshed = 0
+        self._refreshes_requested = 0
+        self._refreshes_completed = 0
         self._answered = False
-        self._failing = frozenset[str]()
+        self._failing = frozenset[str]()  # The last read of these domains has failed.
         self._thread = threading.Thread(target=self._follow, name=f"libvirt {uri}", daemon=True)
         self._thread.start()
 
@@ -153,7 +154,7 @@ class Connection:
         """Schedule a cache update for the given domains and for any newly started domains."""
         with self._wake:
             self._dirty.update(uuids)
-            self._starting = True
+            self._must_find_started = True
             self._wake.notify_all()
 
     def ask_incoming(self, uuid: str) -> None:
@@ -163,9 +164,9 @@ class Connection:
                 return
             self._asked.add(uuid)
             self._check_queue.append(uuid)
-            is_asking = self._is_checking
+            was_checking = self._is_checking
             self._is_checking = True
-        if not is_asking:
+        if not was_checking:
             threading.Thread(
                 target=self._check_queued_domains, name=f"incoming {self.uri}", daemon=True
             ).start()
@@ -195,7 +196,7 @@ class Connection:
         if is_migrating_here:
             with self._wake:
                 self._coming.add(uuid)
-            self._mark(uuid)
+            self._mark_dirty(uuid)
 
     def refresh(self, timeout: float, uuids: Collection[str] | None = None) -> None:
         """Reload the given domains from libvirt, and wait until the cache is updated.
@@ -204,28 +205,27 @@ class Connection:
         event for some changes, such as a new link state.
         """
         with self._wake:
-            self._refreshes += 1
-            refresh_number = self._refreshes
+            self._refreshes_requested += 1
+            refresh_number = self._refreshes_requested
             self._all_dirty |= uuids is None
             self._dirty.update(uuids or ())
             self._wake.notify_all()
             self._wake.wait_for(
-                lambda: self._refreshed >= refresh_number or self._connection is None, timeout
+                lambda: self._refreshes_completed >= refresh_number or self._connection is None, timeout
             )
 
     # The following event callbacks run in libvirt's event thread, and must not send requests to libvirtd.
 
     def _domain_event(self, _connection: Any, domain: Any, *_: Any) -> None:
-        self._mark(domain.UUIDString())
+        self._mark_dirty(domain.UUIDString())
 
     def _job_event(self, _connection: Any, domain: Any, stats: dict[str, Any], _opaque: Any) -> None:
         """Record the VM's downtime after a migration has completed.
 
         Prefer libvirt's `downtime_net` value, which stays correct even if the clocks of the two hosts differ.
         """
-        downtime_ms = stats.get(
-            libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
-        )
+        gross_downtime_ms = stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
+        downtime_ms = stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, gross_downtime_ms)
         if downtime_ms is not None:
             self.paused |= dict.fromkeys(
                 (domain.name(), domain.UUIDString()), (time.monotonic(), downtime_ms)
@@ -250,7 +250,7 @@ class Connection:
                 self.left.discard(uuid)
             self._asked.discard(uuid)
             self._coming.discard(uuid)
-        self._mark(uuid)
+        self._mark_dirty(uuid)
 
     def _closed(self, _connection: Any, reason: int, _opaque: Any) -> None:
         with self._wake:
@@ -258,10 +258,11 @@ class Connection:
                 libvirt.VIR_CONNECT_CLOSE_REASON_EOF: "libvirtd closed the connection",
                 libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE: "libvirtd has stopped replying",
             }
-            self._lost = reasons.get(reason, "the connection was lost")
+            self._loss_reason = reasons.get(reason, "the connection was lost")
             self._wake.notify_all()
 
-    def _mark(self, uuid: str | None) -> None:
+    def _mark_dirty(self, uuid: str | None) -> None:
+        """Schedule a read of one domain, or of all domains and networks if `uuid` is None."""
         with self._wake:
             if uuid is None:
                 self._all_dirty = True
@@ -292,8 +293,10 @@ class Connection:
         retry_interval = MAX_RETRY_INTERVAL if self._failing or lacks_networks else None
         with self._wake:
             if self._connection is None:
-                self._wake.wait_for(lambda: self._closing, self._delay)
-                self._delay = min(max(self._delay * 2, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL)
+                self._wake.wait_for(lambda: self._closing, self._reconnect_delay)
+                self._reconnect_delay = min(
+                    max(self._reconnect_delay * 2, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL
+                )
             elif not self._wake.wait_for(self._has_work, retry_interval):
                 self._dirty |= self._failing
                 self._all_dirty = lacks_networks
@@ -301,13 +304,18 @@ class Connection:
 
     def _has_work(self) -> bool:
         return bool(
-            self._closing or self._all_dirty or self._dirty or self._starting or self._lost or self._answered
+            self._closing
+            or self._all_dirty
+            or self._dirty
+            or self._must_find_started
+            or self._loss_reason
+            or self._answered
         )
 
     def _work(self) -> None:
         with self._wake:
-            lost = self._lost
-            self._lost = ""
+            lost = self._loss_reason
+            self._loss_reason = ""
         if lost:
             self._fail(lost)
             return
@@ -316,12 +324,12 @@ class Connection:
         with self._wake:
             read_all = self._all_dirty
             dirty = self._dirty
-            starting = self._starting
+            starting = self._must_find_started
             leaving = self._leaving
-            refresh_number = self._refreshes
+            refresh_number = self._refreshes_requested
             self._all_dirty = False
             self._dirty = set()
-            self._starting = False
+            self._must_find_started = False
             self._leaving = set()
             self._answered = False
         state = self._mark_paused(leaving)
@@ -333,8 +341,9 @@ class Connection:
             self._listed = list_domains(self._connection)
             names = {uuid: listed.handle.name() for uuid, listed in self._listed.items()}
             try:
-                state = self._read(names, names)
-            finally:  # A later read must see a new name, and a handle would keep the connection open.
+                state = self._read(names, existing=names)
+            finally:
+                # Drop the handles, because they cache the domains' names and keep the connection open.
                 self._listed = {}
             self._publish(replace(state, networks=self._read_networks()), is_new=has_left)
             with self._wake:
@@ -344,11 +353,11 @@ class Connection:
         else:
             if starting:
                 dirty = dirty | self._find_started_domains()
-            self._publish(self._read(dirty, None), is_new=has_left)
+            self._publish(self._read(dirty, existing=None), is_new=has_left)
         with self._wake:
-            self._refreshed = refresh_number
+            self._refreshes_completed = refresh_number
             self._wake.notify_all()
-        self._delay = 0.0
+        self._reconnect_delay = 0.0
 
     def _connect(self) -> None:
         connection = libvirt.openReadOnly(self.uri)
@@ -371,7 +380,7 @@ class Connection:
         for event, callback in callbacks.items():
             subscription = connection.domainEventRegisterAny(None, event, callback, None)
             self._unsubscribers.append(partial(connection.domainEventDeregisterAny, subscription))
-        self._networks = NetworkReader(connection, self.uri, partial(self._mark, None))
+        self._networks = NetworkReader(connection, self.uri, partial(self._mark_dirty, None))
         self._unsubscribers.append(self._networks.close)
         with self._wake:
             self._all_dirty = True
@@ -407,7 +416,7 @@ class Connection:
             except libvirt.libvirtError as error:
                 LOG.debug("libvirt at %s: %s", self.uri, error)
         with self._wake:
-            self._lost = ""
+            self._loss_reason = ""
 
     def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.

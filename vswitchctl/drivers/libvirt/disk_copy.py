@@ -69,7 +69,8 @@ def delete_incomplete_copies(domain: Any, destination: Callable[[], Any], copies
             continue
         try:
             active_vms = destination().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
-            has_stayed = domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
+            state, _ = domain.state()
+            has_stayed = state == libvirt.VIR_DOMAIN_RUNNING
             if not has_stayed or domain.UUIDString() in (vm.UUIDString() for vm in active_vms):
                 return
             if copy.volume in copy.pool.listVolumes():

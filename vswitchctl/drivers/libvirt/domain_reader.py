@@ -28,7 +28,7 @@ STATES: Final = {
 """The display names of libvirt's domain states, modelled on the output of virsh."""
 
 _ACTIVE: Final = frozenset({libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_PAUSED})
-"""A domain in one of these states has a process, so a request to libvirt for that fact can be saved."""
+"""A domain in one of these states has a process, so there is no need to call `isActive`."""
 
 _STARTING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
@@ -100,12 +100,16 @@ def read_domain(
 
     Raise libvirtError if the connection fails. If only the domain's details are unreadable, return its last
     known state with an error message.
+
+    `former` is the cached state of the domain. `coming` has the UUIDs of domains that are migrating here.
     """
     domain: Any = listed.handle if listed else call_if_exists(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
         return None
     try:
-        return call_if_exists(lambda: _build_domain(domain, uri, former, listed, comes=uuid in coming))
+        return call_if_exists(
+            lambda: _build_domain(domain, uri, former, listed, is_migrating_here=uuid in coming)
+        )
     except libvirt.libvirtError as error:
         if not connection.isAlive():
             raise
@@ -127,19 +131,27 @@ def placeholder_domain(uri: str, uuid: str, name: str) -> Domain:
 
 
 def _build_domain(
-    domain: Any, uri: str, former: Domain | None, listed: Listed | None, *, comes: bool
+    domain: Any, uri: str, former: Domain | None, listed: Listed | None, *, is_migrating_here: bool
 ) -> Domain:
     state, reason = domain.state()
     starting = (state, reason) == _STARTING
     is_active = state != libvirt.VIR_DOMAIN_SHUTOFF and (state in _ACTIVE or bool(domain.isActive()))
     parts = xml.interfaces(domain.XMLDesc(0))
     return Domain(
-        uri, domain.name(), domain.UUIDString(), STATES.get(state, f"state {state}"), is_active,
-        parts.found, parts.problem, parts.agent,
-        starting=starting and not comes,
-        migration="in" if starting and comes else _migration_direction(domain, state, reason, former),
+        uri=uri,
+        name=domain.name(),
+        uuid=domain.UUIDString(),
+        state=STATES.get(state, f"state {state}"),
+        active=is_active,
+        interfaces=parts.found,
+        problem=parts.problem,
+        agent=parts.agent,
+        starting=starting and not is_migrating_here,
+        migration="in"
+        if starting and is_migrating_here
+        else _migration_direction(domain, state, reason, former),
         autostart=listed.autostart if listed else bool(domain.autostart()),
-    )  # fmt: skip
+    )
 
 
 def _migration_direction(
@@ -165,9 +177,17 @@ def read_networks(connection: Any, uri: str) -> dict[str, LibvirtNetwork]:
 def _build_network(network: Any, uri: str) -> LibvirtNetwork:
     parsed = xml.network(network.XMLDesc(0))
     observed = LibvirtNetwork(
-        uri, network.name(), network.UUIDString(), bool(network.isActive()),
-        parsed.bridge, parsed.forward, parsed.virtualport, parsed.portgroups, parsed.subnets, parsed.problem,
-    )  # fmt: skip
+        uri=uri,
+        name=network.name(),
+        uuid=network.UUIDString(),
+        active=bool(network.isActive()),
+        bridge=parsed.bridge,
+        forward=parsed.forward,
+        virtualport=parsed.virtualport,
+        portgroups=parsed.portgroups,
+        subnets=parsed.subnets,
+        problem=parsed.problem,
+    )
     if not is_ours(observed.uuid):
         return observed
     # Read the network's MTU from the persistent XML, because the live XML may be outdated.

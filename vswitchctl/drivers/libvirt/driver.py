@@ -94,7 +94,8 @@ class LibvirtDriver:
             )
             if not is_current:
                 self._cache = (states, self._assemble(states))
-            return self._cache[1]
+            _, observed = self._cache
+            return observed
 
     def _assemble(self, states: Sequence[LibvirtState]) -> ObservedDomains:
         uris = [connection.uri for connection in self._connections]
@@ -145,14 +146,18 @@ class LibvirtDriver:
         libvirt waits five seconds for a guest agent that hangs (VIR_DOMAIN_QEMU_AGENT_COMMAND_DEFAULT).
         """
         running = [domain for domain in self.read().domains if domain.active]
-        agents = [domain for domain in running if domain.agent]
-        leases = {domain.uuid: self._addresses(domain) for domain in running if not domain.agent}
-        if agents:
-            with ThreadPoolExecutor(min(len(agents), MAX_AGENT_QUERIES), "agents") as threads:
-                answers = threads.map(self._addresses, agents)
-                leases |= {domain.uuid: addresses for domain, addresses in zip(agents, answers, strict=True)}
+        with_agent = [domain for domain in running if domain.agent]
+        by_domain = {domain.uuid: self._addresses(domain) for domain in running if not domain.agent}
+        if with_agent:
+            with ThreadPoolExecutor(min(len(with_agent), MAX_AGENT_QUERIES), "agents") as threads:
+                answers = threads.map(self._addresses, with_agent)
+                by_domain |= {
+                    domain.uuid: addresses for domain, addresses in zip(with_agent, answers, strict=True)
+                }
         return {
-            VifKey(uuid, mac): lease for uuid, addresses in leases.items() for mac, lease in addresses.items()
+            VifKey(uuid, mac): nic_addresses
+            for uuid, addresses in by_domain.items()
+            for mac, nic_addresses in addresses.items()
         }
 
     def _addresses(self, domain: Domain) -> Mapping[str, Addresses]:

@@ -33,6 +33,7 @@ def _log_error(_context: object, error: tuple[object, ...]) -> None:
 
     libvirt also raises each such error as an exception.
     """
+    # The tuple holds the fields of virError, of which the third is the message.
     LOG.debug("libvirt: %s", error[2] if len(error) > 2 else error)
 
 

@@ -205,7 +205,7 @@ def _find_remedy(failure: libvirt.libvirtError, request: MigrationRequest) -> st
             "For post-copy, QEMU on the destination host needs userfaultfd, which Linux allows only root by "
             "default. Run 'sysctl vm.unprivileged_userfaultfd=1' on that host, or use --auto-converge instead"
         )
-    # A firewall that rejects with "port unreachable" or a reset passes the test of the ports.
+    # `check_memory_ports` cannot detect a firewall that rejects with "port unreachable" or a reset.
     if "unable to connect to server at" in str(failure) and not request.tunnelled:
         return f"If libvirt itself is reachable, {firewall_remedy(request.transfer)}"
     return ""

@@ -81,6 +81,7 @@ def firewall_remedy(transfer: str | None) -> str:
 
 
 def _find_block(address: Socket) -> str:
+    """Return why a port is unreachable, or '' if it accepts or refuses the connection."""
     error = probe_port(address, PROBE_TIMEOUT)
     return "" if error is None or isinstance(error, ConnectionRefusedError) else str(error.strerror or error)
 

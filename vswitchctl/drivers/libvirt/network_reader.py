@@ -39,6 +39,7 @@ class NetworkReader:
 
         Return None if libvirt cannot list the networks now. For example, a host need not run virtnetworkd.
         """
+        # If the first call fails although it has worked before, the link to virtnetworkd is lost for good.
         is_broken = self._had_network_daemon
         try:
             self._connection.numOfNetworks()  # This call connects virtqemud to virtnetworkd.
@@ -56,6 +57,8 @@ class NetworkReader:
 
     def _subscribe(self) -> None:
         """Ask for network events, and for the end of the network daemon. Try again after a failure."""
+        # For a local URI, also connect directly to virtnetworkd: qemu:///system becomes network:///system.
+        # That connection closes when the daemon exits.
         direct_uri, is_local = re.subn(r"^qemu(?=(\+unix)?:///)", "network", self._uri)
         try:
             if self._subscription is None:

@@ -73,6 +73,7 @@ def remove(uri: str, uuids: Collection[str]) -> None:
 
     Raises UserError if libvirt refuses to delete one of them, but only after it has tried the others.
     """
+    # An ExitStack runs all of its callbacks, even if one of them raises an exception.
     with _open_writable(uri, "") as connection, ExitStack() as removals:
         for network in connection.listAllNetworks():
             if network.UUIDString() in uuids and is_ours(network.UUIDString()):
@@ -99,7 +100,8 @@ def _update_groups(handle: Any, network: ManagedLibvirtNetwork) -> None:
         command = libvirt.VIR_NETWORK_UPDATE_COMMAND_DELETE
         if name not in current_groups:
             command = libvirt.VIR_NETWORK_UPDATE_COMMAND_ADD_LAST
-        handle.update(command, section, -1, _portgroup(name), live)
+        no_parent_index = -1
+        handle.update(command, section, no_parent_index, _portgroup(name), live)
 
 
 @contextmanager

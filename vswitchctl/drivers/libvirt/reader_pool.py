@@ -56,7 +56,7 @@ class ReaderPool(Generic[T]):
         self._answered_at = 0.0
         self._closing = False
         self._under_way: dict[str, Future[T]] = {}
-        self._again: set[str] = set()
+        self._must_read_again: set[str] = set()
         for number in range(MAX_READERS):
             threading.Thread(target=self._run, name=f"{name} {number}", daemon=True).start()
 
@@ -67,15 +67,15 @@ class ReaderPool(Generic[T]):
         the missing results. Exceptions from worker threads are raised in the caller's thread.
         """
         started_at = time.monotonic()
-        self._again.update(key for key in keys if key in self._under_way)
+        self._must_read_again.update(key for key in keys if key in self._under_way)
         pending = {self._begin(key) for key in keys if key not in self._under_way}
         while pending:
-            # Waiting for the first reply instead would examine all other calls again after each reply.
+            # Each reply extends the deadline. Waking up for every reply would be slow with many calls.
             timeout = max(started_at, self._answered_at) + ANSWER_TIMEOUT - time.monotonic()
             if timeout <= 0:
                 break
             _, pending = wait(pending, timeout)
-        return self._answers()
+        return self._collect_results()
 
     def _begin(self, key: str) -> Future[T]:
         self._under_way[key] = future = Future[T]()
@@ -85,12 +85,12 @@ class ReaderPool(Generic[T]):
             self._changed.notify()
         return future
 
-    def _answers(self) -> tuple[Mapping[str, T], frozenset[str]]:
+    def _collect_results(self) -> tuple[Mapping[str, T], frozenset[str]]:
         ended = {key: future for key, future in self._under_way.items() if future.done()}
         for key in ended:
             del self._under_way[key]
-            if key in self._again:
-                self._again.discard(key)
+            if key in self._must_read_again:
+                self._must_read_again.discard(key)
                 self._begin(key)
         return {key: future.result() for key, future in ended.items()}, frozenset(self._under_way)
 
@@ -101,14 +101,14 @@ class ReaderPool(Generic[T]):
             try:
                 result = self._call(key)
             except Exception as error:  # noqa: BLE001 - `read` raises the error in the calling thread.
-                self._ended(key, slow, started_at)
+                self._record_reply(key, slow, started_at)
                 future.set_exception(error)
             else:
-                self._ended(key, slow, started_at)
+                self._record_reply(key, slow, started_at)
                 future.set_result(result)
             self._on_answer()
 
-    def _ended(self, key: str, slow: bool, began: float) -> None:
+    def _record_reply(self, key: str, slow: bool, started_at: float) -> None:
         """Record whether libvirt was slow to reply about a domain.
 
         The record decides whether the domain's next query goes to the normal queue or the slow queue. Call
@@ -118,7 +118,7 @@ class ReaderPool(Generic[T]):
             if slow:
                 self._slow_calls -= 1
             self._answered_at = time.monotonic()
-            if time.monotonic() - began > ANSWER_TIMEOUT:
+            if time.monotonic() - started_at > ANSWER_TIMEOUT:
                 self._slow.add(key)
             else:
                 self._slow.discard(key)

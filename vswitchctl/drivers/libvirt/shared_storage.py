@@ -26,13 +26,14 @@ def is_shared(path: str, mounts: Path = MOUNTS) -> bool:
     """Return whether the path, or its nearest existing parent, is on a shared file system."""
     real_path = os.path.realpath(path)
     kind = ""
-    longest = -1
+    longest_match = -1
     for line in mounts.read_text(encoding="utf-8", errors="surrogateescape").splitlines():
         _, mount_point, mount_type, *_ = line.split(" ")
+        # The kernel writes special characters as octal escapes, such as \040 for a space.
         mount_point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), mount_point)
         inside = real_path == mount_point or real_path.startswith(mount_point.rstrip("/") + "/")
         # If several file systems have the same mount point, use the last, which hides the others.
-        if inside and len(mount_point) >= longest:
+        if inside and len(mount_point) >= longest_match:
             kind = mount_type
-            longest = len(mount_point)
+            longest_match = len(mount_point)
     return kind in SHARED_FILE_SYSTEMS

@@ -13,5 +13,6 @@ _SIGNS_OF_MODULAR_DAEMONS: Final = ("run/libvirt/virtqemud-sock", "etc/systemd/s
 
 def restart_command() -> str:
     """Return the command that starts or restarts libvirt, which then also looks for new hooks."""
-    is_modular = any(any(ROOT.glob(pattern)) for pattern in _SIGNS_OF_MODULAR_DAEMONS)
+    signs = (path for pattern in _SIGNS_OF_MODULAR_DAEMONS for path in ROOT.glob(pattern))
+    is_modular = any(signs)
     return f"systemctl restart {'virtnetworkd virtqemud' if is_modular else 'libvirtd'}"

@@ -38,6 +38,7 @@ AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
 
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _MAX_ATTRIBUTE_LENGTH: Final = 255
+_MAX_LISTED_PROBLEMS: Final = 4
 
 
 class Unreadable(ValueError):
@@ -109,8 +110,10 @@ def interfaces(text: str) -> Interfaces:
             f"the domain has {len(nodes)} NICs, but vswitchctl reads only the first {MAX_INTERFACES}"
         )
     agent = root.find(f"./devices/channel/target[@name='{AGENT_CHANNEL}']")
-    if len(problems) > 4:
-        problems[4:] = [f"and {counted(len(problems) - 4, 'more problem')}"]
+    if len(problems) > _MAX_LISTED_PROBLEMS:
+        problems[_MAX_LISTED_PROBLEMS:] = [
+            f"and {counted(len(problems) - _MAX_LISTED_PROBLEMS, 'more problem')}"
+        ]
     return Interfaces(tuple(nics), "; ".join(problems), _get(agent, "state") == "connected")
 
 
@@ -169,7 +172,7 @@ def _parse_vlans(node: ET.Element | None) -> Iterator[PortVlan]:
         vid = _parse_number(_get(tag, "id"))
         native = _get(tag, "nativeMode")
         if 0 < vid < 4095:
-            yield PortVlan(vid, not trunk or bool(native), not trunk or native == "untagged")
+            yield PortVlan(vid, pvid=not trunk or bool(native), untagged=not trunk or native == "untagged")
 
 
 def _effective_type(kind: str, source: ET.Element | None, node: ET.Element) -> str:

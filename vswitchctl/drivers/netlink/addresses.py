@@ -34,6 +34,7 @@ def set_addresses(
     }
     if stale:
         batch.add(change, message.promote_secondaries(index))
+    # The three steps are: delete the conflicting addresses, add the new ones, and delete the rest.
     for add, addresses in ((False, delete_first), (True, new), (False, stale - delete_first)):
         for address in sorted(addresses):
             tolerated = () if add else (errno.EADDRNOTAVAIL,)

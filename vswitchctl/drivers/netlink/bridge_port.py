@@ -41,7 +41,9 @@ def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
 
 
 def _vlan_request(kind: int, index: int, vlan: PortVlan) -> bytes:
-    flags = BRIDGE_VLAN_INFO_PVID * vlan.pvid | BRIDGE_VLAN_INFO_UNTAGGED * vlan.untagged
+    flags = BRIDGE_VLAN_INFO_PVID if vlan.pvid else 0
+    if vlan.untagged:
+        flags |= BRIDGE_VLAN_INFO_UNTAGGED
     return _request(kind, index, IFLA_AF_SPEC=nested(IFLA_BRIDGE_VLAN_INFO={"flags": flags, "vid": vlan.vid}))
 
 

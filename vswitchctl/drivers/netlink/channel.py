@@ -22,6 +22,11 @@ NETLINK_CAP_ACK = 10
 NETLINK_EXT_ACK = 11
 NETLINK_GET_STRICT_CHK = 12
 
+SO_RCVBUFFORCE = 33  # From asm-generic/socket.h.
+
+_SEQUENCE_OFFSET = 8
+"""The position of the sequence number in a message header (struct nlmsghdr)."""
+
 MAX_BATCH_BYTES = 32768
 """One write contains at most this many bytes of requests.
 
@@ -46,7 +51,7 @@ EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 
 def _open_socket(groups: int, protocol: int) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    sock.setsockopt(socket.SOL_SOCKET, 33, BUFFER)  # Option 33 is SO_RCVBUFFORCE (asm-generic/socket.h).
+    sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER)
     sock.bind((0, groups))
     return sock
 
@@ -57,6 +62,8 @@ class Channel:
     One socket sends requests, and a second socket receives events. The attribute `identity` holds the
     namespace's inode number and ctime, so that the driver can detect a recreated namespace. The attribute
     `nsid` is the namespace's ID as seen from the root namespace.
+
+    `groups` is the bit mask of the events to receive, or 0 for no events.
     """
 
     nsid: int | None = None
@@ -115,8 +122,9 @@ class Channel:
         while start < len(requests):
             size = 0
             stop = start
+            # Take as many requests as fit into one write, but at least one.
             while stop < len(requests) and (stop == start or size + len(requests[stop]) <= MAX_BATCH_BYTES):
-                size += len(requests[stop]) + 3 & ~3
+                size += (len(requests[stop]) + 3) & ~3  # Each request is padded to a multiple of 4 bytes.
                 stop += 1
             replies += self._run_batch(requests[start:stop])
             start = stop
@@ -195,9 +203,9 @@ class Channel:
     def _send(self, requests: Sequence[bytes], sequence: int) -> None:
         buffer = bytearray()
         for request in requests:
-            size = len(buffer)
+            start = len(buffer)
             buffer += request + bytes(-len(request) % 4)
-            pack_into("=I", buffer, size + 8, sequence)
+            pack_into("=I", buffer, start + _SEQUENCE_OFFSET, sequence)
             sequence += 1
         self._requests.send(buffer)
 
@@ -215,8 +223,8 @@ class Channel:
                 "the kernel's replies to netlink requests did not fit into the receive buffer"
             ) from error
 
-    def drain(self, look: Callable[[int, bytes], None]) -> bool:
-        """Pass the type and body of each queued event to the callback `look`.
+    def drain(self, on_event: Callable[[int, bytes], None]) -> bool:
+        """Pass the type and body of each queued event to the callback `on_event`.
 
         Return True if the kernel has dropped events because the receive buffer was full.
         """
@@ -232,4 +240,4 @@ class Channel:
                 dropped = True
                 continue
             for kind, _, _, body in messages(data):
-                look(kind, body)
+                on_event(kind, body)

@@ -51,12 +51,12 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
     indexes = {name: _find_index(channel, name) for name in names}
     # A host can have thousands of links and addresses, so these dumps use vswitchctl's own fast parser.
     links = {}
-    vlans = {}
+    vlan_ids = {}
     for body in channel.dump(rtnl.RTM_GETLINK):
         link = parse_link(body)
         links[link.index] = link
         if link.kind == "vlan" and link.peer in indexes.values():
-            vlans[link.index] = decode_reply(ifinfmsg, body).get(_VLAN_ID)
+            vlan_ids[link.index] = decode_reply(ifinfmsg, body).get(_VLAN_ID)
     addresses = [parse_address(body) for body in channel.dump(rtnl.RTM_GETADDR)]
     default_devices = {
         index for address in DEFAULT_ROUTE_PROBES for index in _output_devices(channel, address)
@@ -69,13 +69,14 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
             upper for upper in links.values() if upper.peer == index and upper.kind in UPPER_DEVICE_KINDS
         ]
         uses[name] = DeviceUse(
+            # The real name is reported only if the caller has used an alternative name.
             name="" if name == link.name else link.name,
             addresses=_global_addresses(addresses, index),
             default_route=index in default_devices,
             master="" if master is None else master.name,
             master_kind="" if master is None else master.kind,
             above={upper.name: upper.kind for upper in uppers if upper.peer_nsid is None},
-            vlans={upper.name: vlans[upper.index] for upper in uppers if upper.index in vlans},
+            vlans={upper.name: vlan_ids[upper.index] for upper in uppers if upper.index in vlan_ids},
         )
     return uses
 

@@ -38,7 +38,9 @@ def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]
     for entry in entries:
         _, index, state, _, _ = _NEIGHBOUR.unpack_from(entry)
         # Permanent entries are the addresses of the devices themselves, and every device has several.
-        fields = {} if state & NUD_PERMANENT else attributes(entry, _NEIGHBOUR.size)
+        if state & NUD_PERMANENT:
+            continue
+        fields = attributes(entry, _NEIGHBOUR.size)
         master = fields.get(_NDA["NDA_MASTER"])
         mac = fields.get(_NDA["NDA_LLADDR"])
         if master and mac:

@@ -20,8 +20,8 @@ class Contents:
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
     - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
-    - `everyones` has the global IP addresses in the root namespace. The devices of host ports are left out.
-    - `given` is the subset of `everyones` that vswitchctl added.
+    - `global_addresses` has the root namespace's global IP addresses, except those of host ports.
+    - `given` is the subset of `global_addresses` that vswitchctl added.
     """
 
     links: dict[str, Link] = field(default_factory=dict)
@@ -32,7 +32,7 @@ class Contents:
     by_index: dict[int, Link] = field(default_factory=dict)
     forwarding: bool = False
     but_taps: object = field(default_factory=object, compare=False)
-    everyones: Mapping[int, frozenset[str]] = field(default_factory=dict)
+    global_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     given: Mapping[int, frozenset[str]] = field(default_factory=dict)
     root: bool = False
 

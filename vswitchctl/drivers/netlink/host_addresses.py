@@ -40,6 +40,14 @@ RT_TABLE_LOCAL = 255
 RTNH_F_ONLINK = 4
 RTA_EXPIRES: Final = 23
 
+_NEXT_HOP: Final = struct.Struct("=H2xi")
+"""The length and the ifindex in `struct rtnexthop`."""
+
+_NEXT_HOP_IFINDEX_OFFSET: Final = 4
+
+_CACHE_EXPIRY: Final = struct.Struct("=8xi")
+"""The remaining lifetime of a route in `struct rta_cacheinfo`."""
+
 TICKS_PER_SECOND: Final = 100
 """The number of clock ticks per second (USER_HZ).
 
@@ -93,26 +101,27 @@ def restore_host_addresses(
     deleted_indexes = {
         place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"
     }
+    # Deleting a veth interface also deletes its peer.
     deleted_indexes |= {
         root_devices.by_index[index].peer
         for index in deleted_indexes
         if index in root_devices.by_index and root_devices.by_index[index].peer_nsid is None
     }
-    ports = {
-        root_devices.by_index[index].name: index
+    deleted_by_name = {
+        root_devices.by_index[index].name: root_devices.by_index[index]
         for index in deleted_indexes
         if index in root_devices.by_index
     }
     retained_indexes = set[int]()
-    devices = list(root_devices.links.values()) if ports else []
+    devices = list(root_devices.links.values()) if deleted_by_name else []
     for device in devices:
-        port = root_devices.by_index.get(ports.get(host_port(device.name), 0))
+        port = deleted_by_name.get(host_port(device.name))
         if port is None or port.owner is None or device.owner is not None:
             continue
         spec = HostPortSpec(port.owner, port.name)
         change = Change(Kind.HOST_PORT, Action.REMOVE, device.name, port.owner, None, spec, "is deleted")
         _move(work, change, port, device)
-        if not any(work.good([change])):
+        if work.has_failed(change):
             retained_indexes |= {port.index, port.peer}
     return {
         place: change
@@ -142,7 +151,7 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
         # EEXIST is expected, because the kernel has already added a subnet route for each address.
         added.add(change, request, (errno.EEXIST,), "a route")
     work.send(ROOT, added)
-    if not any(work.good([change])):
+    if work.has_failed(change):
         return
     for body in reversed(routes):
         request = message.request(rtnl.RTM_DELROUTE, 0, _copy_route(body, source, source))
@@ -203,10 +212,11 @@ def _output_devices(route: dict[int, bytes]) -> Iterator[int]:
 def _hops(multipath: bytes) -> Iterator[tuple[int, int, int]]:
     """Yield the offset, device index and length of each next hop (struct rtnexthop) of a multipath route."""
     offset = 0
-    while offset + 8 <= len(multipath):
-        length, index = struct.unpack_from("=H2xi", multipath, offset)
+    while offset + _NEXT_HOP.size <= len(multipath):
+        length, index = _NEXT_HOP.unpack_from(multipath, offset)
         yield offset, index, length
-        offset += max(8, length + 3 & ~3)
+        padded_length = (length + 3) & ~3  # Each next hop starts at a multiple of 4 bytes.
+        offset += max(_NEXT_HOP.size, padded_length)
 
 
 def _has_gateway(body: bytes) -> bool:
@@ -220,7 +230,7 @@ def _has_gateway(body: bytes) -> bool:
 
 def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
     """Return a copy of an encoded route that uses the device `target` instead of `source`."""
-    *head, flags = ROUTE.unpack_from(body)
+    family, *other_fields, flags = ROUTE.unpack_from(body)
     route_attributes = attributes(body, ROUTE.size)
     payload = b"".join(
         attribute(kind, route_attributes[kind])
@@ -228,7 +238,7 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
         if kind in route_attributes
     )
     multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
-    if head[0] == socket.AF_INET6:
+    if family == socket.AF_INET6:
         # Linux adds and deletes each next hop of an IPv6 route separately (see net/ipv6/route.c).
         # Copy only the next hops that use the source device.
         # Skip the next hops that an interrupted earlier attempt already moved to the target device.
@@ -238,13 +248,14 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
         )
     for offset, index, _ in list(_hops(bytes(multipath))):
         if index == source.index:
-            struct.pack_into("=i", multipath, offset + 4, target.index)
+            struct.pack_into("=i", multipath, offset + _NEXT_HOP_IFINDEX_OFFSET, target.index)
     if multipath:
         payload += attribute(RTA["RTA_MULTIPATH"], bytes(multipath))
     else:
         payload += attribute(RTA["RTA_OIF"], struct.pack("=i", target.index))
     cache = route_attributes.get(RTA["RTA_CACHEINFO"], b"")
-    expires = struct.unpack_from("=i", cache, 8)[0] // TICKS_PER_SECOND if len(cache) >= 12 else 0
+    (ticks,) = _CACHE_EXPIRY.unpack_from(cache) if len(cache) >= _CACHE_EXPIRY.size else (0,)
+    expires = ticks // TICKS_PER_SECOND
     if expires > 0:
         payload += attribute(RTA_EXPIRES, struct.pack("=I", expires))
-    return ROUTE.pack(*head, flags & RTNH_F_ONLINK) + payload
+    return ROUTE.pack(family, *other_fields, flags & RTNH_F_ONLINK) + payload

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
@@ -35,6 +35,13 @@ NO_REDIRECT: Final = (
     "The filter needs the kernel module act_mirred"
 )
 BLOCKED: Final = "a tc ingress filter of vswitchctl drops the traffic of device '{}'"
+
+
+class _Diagnosis(NamedTuple):
+    """`problem` is empty for a correct filter. `exposed` means that tenants can reach the host's IP stack."""
+
+    problem: str = ""
+    exposed: bool = False
 
 
 class HostFilters:
@@ -132,7 +139,7 @@ class HostFilters:
             if verified_root is root and verified_foreign == foreign:
                 return Repair()
         needs = self._needs(root, foreign, self._filters)
-        wrong = [need for need in needs if _diagnose_filters(need, self._filters(need.link.index))[0]]
+        wrong = [need for need in needs if _diagnose_filters(need, self._filters(need.link.index)).problem]
         if not wrong:
             self._last_verified = root, foreign
             return Repair()
@@ -165,7 +172,7 @@ class HostFilters:
     def _needs(
         root: Contents, foreign: ForeignDevices, filters_of: Callable[[int], IngressFilters]
     ) -> Iterator[NeededFilter]:
-        # Any other program is not ours to delete, such as the one that guards the WireGuard device.
+        # Ignore filters with other BPF programs, such as the WireGuard device's, so that they are kept.
         return needed_filters(
             root, foreign, lambda index: isinstance(filters_of(index).ours, HostFilter | Redirect)
         )
@@ -204,6 +211,7 @@ class HostFilters:
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
         errors = self._run({index: ingress_filter.set_kind(index, kind) for index, kind in filters.items()})
+        # If a filter has failed because its qdisc was refused, report the error of the qdisc.
         causes = {index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST}
         return {index: causes.get(index, error) for index, error in errors.items()}
 
@@ -212,13 +220,17 @@ class HostFilters:
 
         A device's clsact qdisc is deleted too if no filters remain.
         """
-        shared = {
+        has_foreign_filters = {
             index: self._filters(index).others or ingress_filter.has_egress_filters(self._channel, index)
             for index in indexes
         }
-        errors = self._run({index: ingress_filter.delete_filter(index) for index in shared})
+        errors = self._run({index: ingress_filter.delete_filter(index) for index in has_foreign_filters})
         self._run(
-            {index: ingress_filter.delete_qdisc(index, "clsact") for index in shared if not shared[index]}
+            {
+                index: ingress_filter.delete_qdisc(index, "clsact")
+                for index in has_foreign_filters
+                if not has_foreign_filters[index]
+            }
         )
         return errors
 
@@ -229,17 +241,13 @@ class HostFilters:
         return {index: error for index, error in replies if error is not None}
 
 
-def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> tuple[str, bool]:
-    """Check whether a device has the correct tc ingress filter.
-
-    Return an error message and a flag. The message is empty if the filter is correct. The flag is true if
-    tenant traffic can reach the host's IP stack.
-    """
+def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> _Diagnosis:
+    """Check whether a device has the correct tc ingress filter."""
     name = need.link.name
     if filters.ours == need.kind:
-        return (PRECEDED.format(name), True) if filters.preceded else ("", False)
+        return _Diagnosis(PRECEDED.format(name), exposed=True) if filters.preceded else _Diagnosis()
     if isinstance(need.kind, Redirect):
-        return NO_REDIRECT.format(name), not hides_all(filters.ours)
+        return _Diagnosis(NO_REDIRECT.format(name), exposed=not hides_all(filters.ours))
     if need.kind is None or hides_all(filters.ours):
-        return BLOCKED.format(name), False
-    return NO_FILTER.format(name), True
+        return _Diagnosis(BLOCKED.format(name), exposed=False)
+    return _Diagnosis(NO_FILTER.format(name), exposed=True)

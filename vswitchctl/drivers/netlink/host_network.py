@@ -36,6 +36,7 @@ def read_host_network() -> HostNetwork:
     except NetlinkError as error:
         raise OSError(error.code, "cannot read the host's network devices") from error
     names = {link["index"]: _text(link.get("IFLA_IFNAME")) for link in links}
+    # Put the routes of the main table first, and sort by metric within both groups.
     routes.sort(key=lambda route: (route["table"] != RT_TABLE_MAIN, route.get("RTA_PRIORITY") or 0))
     return HostNetwork(
         interfaces=tuple(_parse_interface(link, links, addresses, names) for link in links),

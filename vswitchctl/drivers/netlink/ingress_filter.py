@@ -84,7 +84,7 @@ PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
 _MATCH_ALL: Final = bpf.assemble([Instruction(bpf.RETURN, 0xFFFFFFFF)])
 _KINDS: Final = {program: kind for kind, program in PROGRAMS.items()}
 _DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
-_PRIORITY_AND_PROTOCOL: Final = PRIORITY << 16 | socket.htons(ETH_P_ALL)
+_PRIORITY_AND_PROTOCOL: Final = (PRIORITY << 16) | socket.htons(ETH_P_ALL)
 
 FILTER_EVENTS: Final = frozenset(
     {rtnl.RTM_NEWQDISC, rtnl.RTM_DELQDISC, rtnl.RTM_NEWTFILTER, rtnl.RTM_DELTFILTER}
@@ -146,7 +146,7 @@ def read_filters(channel: Channel, index: int) -> IngressFilters:
     """Read the ingress filters of a device from the kernel. Raises ApplyError."""
     # The kernel lists tc filters in the order in which they run.
     # Skip dump entries with the handle 0, because they are headers and not filters.
-    filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
+    filters = [body for body in _dump(channel, index, INGRESS_HOOK) if _handle_of(body) != 0]
     kinds = [_our_kind(body) for body in filters]
     ours = next((kind for kind in kinds if kind is not None), None)
     return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
@@ -184,7 +184,14 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
     return channel.dump_by(header + QDISC.pack(0, index, 0, hook, 0))
 
 
+def _handle_of(body: bytes) -> int:
+    handle: int
+    _, _, handle, _, _ = QDISC.unpack_from(body)
+    return handle
+
+
 def _our_kind(body: bytes) -> IngressFilter | None:
+    """Decode a tc filter, or return None if it belongs to another program."""
     options = _our_options(body)
     program = _our_program(options)
     if not program:
@@ -196,7 +203,7 @@ def _our_options(body: bytes) -> Mapping[int, bytes]:
     """Return the options in the netlink message of a tc filter, unless the filter is another program's."""
     _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
     fields = attributes(body, QDISC.size)
-    in_first_chain = not any(fields.get(TCA_CHAIN, b""))
+    in_first_chain = not any(fields.get(TCA_CHAIN, b""))  # The chain number is missing or 0.
     if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
         return {}
     return attributes(fields.get(TCA_OPTIONS, b""), 0) if fields.get(TCA_KIND) == b"bpf\0" else {}

@@ -61,11 +61,11 @@ def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
         link.name,
         link.alias,
         link.promiscuous,
-        *(_details(link) if link.promiscuous or link.index in contents.given else ()),
+        *(_link_settings(link) if link.promiscuous or link.index in contents.given else ()),
     )
 
 
-def _details(link: Link) -> tuple[object, ...]:
+def _link_settings(link: Link) -> tuple[object, ...]:
     return link.mac, link.mtu, link.up, link.master
 
 
@@ -74,12 +74,15 @@ def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
 
     These events only invalidate the cache. They do not trigger a reconciliation.
     """
-    if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
-        before = contents.by_index.get(parse_link_header(body)[1])
+    if kind == rtnl.RTM_NEWLINK:
+        family, index = parse_link_header(body)
+        if family != socket.AF_UNSPEC:  # The event describes a bridge port, and not the device itself.
+            return False
+        before = contents.by_index.get(index)
         # Ignore changes to the MAC address or MTU of a TAP device, because the driver needs neither.
         if before is None or before.kind == TAP:
             return False
-        return _details(before) != _details(parse_link(body))
+        return _link_settings(before) != _link_settings(parse_link(body))
     if kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
         return _changes_addresses(contents, kind, parse_address(body))
     return False
@@ -100,6 +103,6 @@ def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
 
     The check is needed because the kernel sends repeated events for an unchanged SLAAC address.
     """
-    is_cached = address.text in contents.everyones.get(address.index, frozenset())
-    is_news = not is_cached if kind == rtnl.RTM_NEWADDR else is_cached
-    return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_news
+    is_cached = address.text in contents.global_addresses.get(address.index, frozenset())
+    differs_from_cache = not is_cached if kind == rtnl.RTM_NEWADDR else is_cached
+    return contents.root and address.scope == RT_SCOPE_UNIVERSE and differs_from_cache

@@ -32,7 +32,8 @@ KERNEL_DATAPATH: Final = "openvswitch"
 class NeededFilter(NamedTuple):
     """Describes which tc ingress filter vswitchctl must install on a device.
 
-    `kind` is the type of filter, or None for no filter.
+    `kind` is the type of filter, or None for no filter. `owner` is the topology object under which the
+    filter is reported. Without an owner, the device is left out of the reports.
     """
 
     link: Link
@@ -53,7 +54,8 @@ def needed_filters(
         if link.name in foreign.uplinks and link.marked is None:
             yield _uplink_need(root, link, foreign.uplinks[link.name])
         elif link.is_host_side and link.group == EXIT:
-            yield NeededFilter(link, None, None)  # The host routes these packets, and flows protect it.
+            # The host routes these packets, and flows protect it.
+            yield NeededFilter(link, owner=None, kind=None)
         elif link.is_host_side:
             program = own_addresses_program(root.addresses.get(link.index, ()))
             yield NeededFilter(link, owner, OwnAddresses(program))
@@ -67,19 +69,24 @@ def needed_filters(
         elif owner is not None:
             if not is_host_port(owner):
                 yield NeededFilter(link, owner, _veth_filter(root, link))
+        # Remove the filter from an unmanaged device that is no longer an uplink, or that the host uses.
         elif has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
-            yield NeededFilter(link, None, None)
+            yield NeededFilter(link, owner=None, kind=None)
 
 
 def _detours(root: Contents) -> Iterator[tuple[int, Redirect]]:
-    """Yield the two redirects of each checksum detour. See `compiler/checksum_detour.py`."""
-    inner = {root.by_index[index].owner: index for index in root.unchecksummed}
-    if not inner:
+    """Yield the two redirects of each checksum detour, with the ifindex of the device that needs each.
+
+    A detour sends the frames of a TAP device through a veth pair that has checksum offload turned off. See
+    `compiler/checksum_detour.py`.
+    """
+    veth_by_owner = {root.by_index[index].owner: index for index in root.unchecksummed}
+    if not veth_by_owner:
         return
     for link in root.by_index.values():
-        if link.kind == TAP and link.marked in inner and not is_kernel_port(root, link):
-            yield link.index, Redirect(inner[link.marked])
-            yield inner[link.marked], Redirect(link.index)
+        if link.kind == TAP and link.marked in veth_by_owner and not is_kernel_port(root, link):
+            yield link.index, Redirect(veth_by_owner[link.marked])
+            yield veth_by_owner[link.marked], Redirect(link.index)
 
 
 def is_host_port(owner: Owner) -> bool:
@@ -103,7 +110,7 @@ def is_kernel_port(root: Contents, link: Link) -> bool:
 
 def _is_used_by_host(root: Contents, link: Link) -> bool:
     """Return whether a device has an IP address, a master, or an upper device such as a VLAN."""
-    return bool(root.everyones.get(link.index) or link.master) or any(
+    return bool(root.global_addresses.get(link.index) or link.master) or any(
         upper.kind in UPPER_DEVICE_KINDS and upper.peer == link.index and upper.peer_nsid is None
         for upper in root.by_index.values()
     )
@@ -126,7 +133,7 @@ def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
 
 def _uplink_need(root: Contents, link: Link, owner: Owner) -> NeededFilter:
     if _is_used_by_host(root, link):
-        return NeededFilter(link, None, None)
+        return NeededFilter(link, owner=None, kind=None)
     return NeededFilter(link, owner, HostFilter.ALL)
 
 
@@ -136,7 +143,7 @@ def _tap_need(
     owner = link.marked
     bridge = _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
-        return NeededFilter(link, owner, None)
+        return NeededFilter(link, owner, kind=None)
     # vswitchctl puts the TAP devices that it attaches to Open vSwitch in the interface group PLUGGED.
     # Keep the drop filter on a PLUGGED device, even if a libvirtd restart moved it to a Linux bridge.
     if owner is not None and (bridge is None or link.group == PLUGGED):
@@ -146,4 +153,4 @@ def _tap_need(
         owner is not None or link.name in foreign.taps or has_filter(link.index)
     ):
         return NeededFilter(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
-    return NeededFilter(link, None, None)
+    return NeededFilter(link, owner=None, kind=None)

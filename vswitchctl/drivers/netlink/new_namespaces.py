@@ -28,22 +28,22 @@ class NewNamespaces:
     def __init__(self, count: int) -> None:
         self._thread = ThreadPoolExecutor(1, "new-namespaces")
         self._remaining = count
-        self._coming = deque[Future[int]]()
+        self._prepared = deque[Future[int]]()
 
     def take(self) -> int:
         """Return a file descriptor for a newly created network namespace.
 
         The caller must close the descriptor. Raises OSError.
         """
-        while self._remaining and len(self._coming) < MAX_PREPARED_NAMESPACES:
+        while self._remaining and len(self._prepared) < MAX_PREPARED_NAMESPACES:
             self._remaining -= 1
-            self._coming.append(self._thread.submit(_create_namespace))
-        return self._coming.popleft().result()
+            self._prepared.append(self._thread.submit(_create_namespace))
+        return self._prepared.popleft().result()
 
     def close(self) -> None:
         """Stop creating namespaces in the background, and delete any unused namespaces."""
         self._thread.shutdown()
-        for future in self._coming:
+        for future in self._prepared:
             if future.exception() is None:
                 os.close(future.result())
 

@@ -29,7 +29,7 @@ NFTA_GEN_ID = 1
 
 def request(message_class: type[nfgen_msg], family: int, kind: int, flags: int, **attributes: Any) -> bytes:
     fields = {"nfgen_family": family}
-    return encode_request(message_class, NFNL_SUBSYS_NFTABLES << 8 | kind, fields, attributes, flags)
+    return encode_request(message_class, (NFNL_SUBSYS_NFTABLES << 8) | kind, fields, attributes, flags)
 
 
 def has_table(family: int, table: str) -> bool:

@@ -37,7 +37,9 @@ LINK_MULTICAST = 0xFF02
 
 def own_addresses_program(addresses: Iterable[str]) -> bytes:
     """Return the BPF program that accepts ARP, neighbour discovery and the packets for these addresses."""
-    own = [ip_interface(address).ip for address in sorted(addresses)]
+    ips = [ip_interface(address).ip for address in sorted(addresses)]
+    ipv4_addresses = [ip for ip in ips if ip.version == 4]
+    ipv6_addresses = [ip for ip in ips if ip.version == 6]
     return bpf.assemble(
         [
             # A program that reads past the end of a frame returns 0, which means "accept" to tc. Such a
@@ -46,7 +48,7 @@ def own_addresses_program(addresses: Iterable[str]) -> bytes:
             Instruction(bpf.IF_EQUAL, ARP, then="accept"),
             Instruction(bpf.IF_EQUAL, IPV6, then="ipv6"),
             Instruction(bpf.IF_EQUAL, IPV4, otherwise="drop"),
-            *_accept(IPV4_DESTINATION, [address for address in own if address.version == 4]),
+            *_accept(IPV4_DESTINATION, ipv4_addresses),
             Instruction(bpf.RETURN, TC_ACT_SHOT),
             "ipv6",
             # Router advertisements and redirects count only if their source is link-local (RFC 4861,
@@ -55,7 +57,7 @@ def own_addresses_program(addresses: Iterable[str]) -> bytes:
             Instruction(bpf.IF_GREATER, LINK_LOCAL_LAST, then="global"),
             Instruction(bpf.IF_GREATER, LINK_LOCAL_FIRST - 1, then="neighbours"),
             "global",
-            *_accept(IPV6_DESTINATION, [address for address in own if address.version == 6]),
+            *_accept(IPV6_DESTINATION, ipv6_addresses),
             "neighbours",
             Instruction(bpf.LOAD_BYTE, IPV6_NEXT_HEADER),
             Instruction(bpf.IF_EQUAL, ICMPV6, otherwise="drop"),
@@ -69,7 +71,7 @@ def own_addresses_program(addresses: Iterable[str]) -> bytes:
             Instruction(bpf.LOAD_HALF, IPV6_DESTINATION),
             Instruction(bpf.IF_EQUAL, LINK_LOCAL_FIRST, then="accept"),
             Instruction(bpf.IF_EQUAL, LINK_MULTICAST, then="accept"),
-            *_accept(IPV6_DESTINATION, [address for address in own if address.version == 6], "again"),
+            *_accept(IPV6_DESTINATION, ipv6_addresses, label="again"),
             "drop",
             Instruction(bpf.RETURN, TC_ACT_SHOT),
             "accept",
@@ -79,11 +81,15 @@ def own_addresses_program(addresses: Iterable[str]) -> bytes:
 
 
 def _accept(offset: int, addresses: Iterable[IPv4Address | IPv6Address], label: str = "") -> Iterator[Line]:
-    """Yield the instructions that accept a packet if it has one of the addresses at the offset."""
+    """Yield the instructions that accept a packet if it has one of the addresses at the offset.
+
+    `label` keeps the jump labels unique if a program tests the same addresses twice.
+    """
     for address in addresses:
         words = [word for (word,) in struct.iter_unpack("!I", address.packed)]
         next_address = f"not {address} {label}"
-        for number, word in enumerate(words, 1):
-            yield Instruction(bpf.LOAD_WORD, offset + 4 * (number - 1))
-            yield Instruction(bpf.IF_EQUAL, word, "accept" if number == len(words) else "", next_address)
+        for position, word in enumerate(words):
+            on_match = "accept" if position == len(words) - 1 else ""
+            yield Instruction(bpf.LOAD_WORD, offset + 4 * position)
+            yield Instruction(bpf.IF_EQUAL, word, then=on_match, otherwise=next_address)
         yield next_address

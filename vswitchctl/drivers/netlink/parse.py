@@ -69,7 +69,7 @@ def attributes(data: bytes, at: int) -> dict[int, bytes]:
         if length < 4:
             break
         payloads[kind & NLA_TYPE_MASK] = data[at + 4 : at + length]
-        at += length + 3 & ~3
+        at += (length + 3) & ~3  # Skip the padding to a multiple of 4 bytes.
     return payloads
 
 
@@ -91,7 +91,8 @@ def _parse_tun(data: bytes) -> Tun | None:
         return None
     user = fields.get(IFLA_TUN_OWNER)
     return Tun(
-        None if user is None else int.from_bytes(user, sys.byteorder), any(fields.get(IFLA_TUN_PERSIST, b""))
+        user=None if user is None else int.from_bytes(user, sys.byteorder),
+        kept=any(fields.get(IFLA_TUN_PERSIST, b"")),
     )
 
 
@@ -253,7 +254,8 @@ def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
 
 def parse_link_header(body: bytes) -> tuple[int, int]:
     """Return the address family and the ifindex from the header of a link message."""
-    return body[0], LINK.unpack_from(body)[2]
+    family, _, index, _, _ = LINK.unpack_from(body)
+    return family, index
 
 
 def is_foreign_route(body: bytes) -> bool:
@@ -279,13 +281,14 @@ def parse_route(body: bytes) -> RouteSpec | None:
 
 def messages(data: bytes) -> Iterator[tuple[int, int, int, bytes]]:
     """Yield the type, flags, sequence number and body of each netlink message in a datagram."""
+    # A header has 16 bytes. The literal is faster than `HEADER.size` in this loop.
     at = 0
     while at + 16 <= len(data):
         length, kind, flags, sequence, _ = HEADER.unpack_from(data, at)
         if length < 16:
             break
         yield kind, flags, sequence, data[at + 16 : at + length]
-        at += length + 3 & ~3
+        at += (length + 3) & ~3  # Skip the padding to a multiple of 4 bytes.
 
 
 def parse_error(flags: int, body: bytes) -> OSError | None:
@@ -299,7 +302,9 @@ def parse_error(flags: int, body: bytes) -> OSError | None:
     explanation = ""
     if flags & NLM_F_ACK_TLVS:
         request_length = HEADER.unpack_from(body, 4)[0]
-        skip = 4 + (16 if flags & NLM_F_CAPPED else request_length + 3 & ~3)
+        # The attributes follow the 4-byte error number and a copy of the request, or only of its header.
+        padded_length = (request_length + 3) & ~3
+        skip = 4 + (HEADER.size if flags & NLM_F_CAPPED else padded_length)
         explanation = (
             attributes(body, skip).get(NLMSGERR_ATTR_MSG, b"").rstrip(b"\0").decode(errors="replace")
         )

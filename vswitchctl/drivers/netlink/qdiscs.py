@@ -26,8 +26,12 @@ def root_qdiscs(channel: Channel) -> dict[int, str]:
     return {
         qdisc["index"]: qdisc.get_attr("TCA_KIND", "")
         for qdisc in qdiscs
-        if qdisc["parent"] == rtnl.TC_H_ROOT and qdisc["handle"] >> 16
+        if qdisc["parent"] == rtnl.TC_H_ROOT and _major_number(qdisc["handle"]) != 0
     }
+
+
+def _major_number(handle: int) -> int:
+    return handle >> 16
 
 
 def link_speeds(names: Collection[str]) -> dict[str, int]:

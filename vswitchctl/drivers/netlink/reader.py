@@ -71,7 +71,7 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         nsid=channel.nsid,
         by_index=by_index,
         forwarding=has_tun and _is_forwarding(namespace),
-        everyones=_by_index(global_addresses),
+        global_addresses=_by_index(global_addresses),
         given=own_addresses,
         root=is_root,
     )
@@ -98,7 +98,7 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
         former = by_index.pop(index, None)
         link = _read_link(channel, index)
         for device in filter(None, (former, link)):
-            if device.kind == "veth" and not (device.is_host_side or index in before.everyones):
+            if device.kind == "veth" and not (device.is_host_side or index in before.global_addresses):
                 but_taps = object()
             elif device.kind != TAP or device.tun:
                 return None
@@ -296,7 +296,7 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
         owner = ports.get(host_port(name)) if link.owner is None and link.kind != TAP else None
         if owner is not None:
             port = root.links[host_port(name)]
-            moved = port.mac == link.mac and not root.everyones.get(link.index)
+            moved = port.mac == link.mac and not root.global_addresses.get(link.index)
             yield name, HostPortSpec(owner, port.name, moved)
 
 
@@ -308,7 +308,7 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
     empty = frozenset[str]()
     peers = _peers(root)
     for link in root.links.values():
-        addresses = root.everyones.get(link.index, empty)
+        addresses = root.global_addresses.get(link.index, empty)
         if addresses or (link.owner is None and link.kind != TAP):
             own_addresses = root.given.get(link.index, empty)
             peer_names = frozenset(peers.get(link.index, empty))

@@ -64,14 +64,22 @@ class Work:
         """Record that a change has failed. Only its first error is kept, as later errors follow from it."""
         self._failed.setdefault(id(change), Failure(change, text))
 
+    def has_failed(self, change: Change) -> bool:
+        return id(change) in self._failed
+
     def good(self, changes: Iterable[Change]) -> Iterator[Change]:
+        """Yield the changes that have not failed so far."""
         return (change for change in changes if id(change) not in self._failed)
 
     def done(self, count: int) -> None:
+        """Report that `count` more changes have been processed."""
         if count:
             self._progress(count)
 
-    def send(self, namespace: str, batch: Batch, say: Callable[[Change, OSError], str] | None = None) -> None:
+    def send(
+        self, namespace: str, batch: Batch, describe_error: Callable[[Change, OSError], str] | None = None
+    ) -> None:
+        """Send a batch and record its failures. `describe_error` replaces the default error message."""
         if not batch.requests:
             return
         self.touched.add(namespace)
@@ -79,7 +87,9 @@ class Work:
         rows = zip(batch.changes, replies, batch.tolerated, batch.parts, strict=True)
         for change, error, tolerated, part in rows:
             if error is not None and error.errno not in tolerated:
-                self.fail(change, say(change, error) if say else refused(change, error, part))
+                self.fail(
+                    change, describe_error(change, error) if describe_error else refused(change, error, part)
+                )
 
     def unfinished(self) -> Iterator[LocatedLink]:
         """Yield the half-configured devices that a crash of the daemon has left behind."""
@@ -91,7 +101,8 @@ class Work:
     def delete(self, doomed: Mapping[LocatedLink, Change | None]) -> None:
         """Delete the given devices with one bulk request per namespace.
 
-        The kernel then waits for one RCU grace period (31 ms) per namespace instead of per device.
+        The kernel then waits for one RCU grace period (31 ms) per namespace instead of per device. `doomed`
+        maps each device to the change that fails if the deletion fails, or to None for a leftover device.
         """
         by_namespace: dict[str, dict[str, Change | None]] = defaultdict(dict)
         for located, change in doomed.items():

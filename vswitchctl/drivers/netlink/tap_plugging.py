@@ -79,7 +79,7 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     allow a retry, the bridge's name stays saved in the device's interface alias until the move succeeds.
     """
     batch = Batch()
-    marked = list[Change]()
+    restored = list[Change]()
     _leave_detours(work, [change for change in changes if _is_marked_for(work, change)])
     for change in changes:
         name = str(change.key)
@@ -99,12 +99,13 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
                 batch.add(change, request, DEVICE_GONE_ERRNOS, part)
         elif change.observed.master:
             batch.add(change, message.set_link(name, master=0), DEVICE_GONE_ERRNOS)
-        marked.append(change)
+        restored.append(change)
     work.send(ROOT, batch)
-    unmarked = Batch()
-    for change in work.good(marked):
-        unmarked.add(change, message.set_link(str(change.key), alias=""), DEVICE_GONE_ERRNOS)
-    work.send(ROOT, unmarked)
+    alias_removals = Batch()
+    for change in work.good(restored):
+        alias_removals.add(change, message.set_link(str(change.key), alias=""), DEVICE_GONE_ERRNOS)
+    work.send(ROOT, alias_removals)
+    # Delete the nftables table once no other TAP device is attached to Open vSwitch.
     returned = {change.key for change in changes}
     remaining = (link for name, link in work.host.contents[ROOT].links.items() if name not in returned)
     if not any(link.group == PLUGGED for link in remaining):

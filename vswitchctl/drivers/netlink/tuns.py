@@ -56,11 +56,7 @@ def _ensure_tun(spec: TunSpec, observed: TunSpec | None) -> None:
 
     A device that is already correct is not opened, because another program may have it open.
     """
-    if (
-        observed is None
-        or must_recreate(observed, spec)
-        or (observed.user, observed.kept) != (spec.user, True)
-    ):
+    if observed is None or must_recreate(observed, spec) or observed.user != spec.user or not observed.kept:
         kernel.create_tun(spec.name, spec.user)
     kernel.enable_forwarding()
 

@@ -54,11 +54,12 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
             continue
         batch.add(change, message.set_link(spec.device, up=True))
         device, *bridge_indexes = [root.links[name].index for name in names]
-        present = root.everyones.get(device, frozenset())
-        marked = root.given.get(device, frozenset())
-        set_addresses(change, device, spec.on_device - (present - marked), marked, batch)
+        present = root.global_addresses.get(device, frozenset())
+        added_by_us = root.given.get(device, frozenset())
+        foreign = present - added_by_us  # Addresses that another program has added are left alone.
+        set_addresses(change, device, spec.on_device - foreign, added_by_us, batch)
         for index in bridge_indexes:
-            present = root.everyones.get(index, frozenset())
+            present = root.global_addresses.get(index, frozenset())
             set_addresses(change, index, spec.addresses, present, batch, routed=False)
             bridges[change.key] = index, present
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
@@ -67,8 +68,8 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     for change in work.good(change for change in changes if change.key in bridges):
         index, previous_addresses = bridges[change.key]
         for address in change.desired.addresses:
-            patience = 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
-            _delete_local_route(work, change, index, address, patience)
+            timeout = 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
+            _delete_local_route(work, change, index, address, timeout)
     work.done(len(changes))
 
 
@@ -85,13 +86,13 @@ def _local_route_deletion(index: int, address: str) -> bytes:
     return encode_request(rtmsg, rtnl.RTM_DELROUTE, fields, {"RTA_DST": str(ip), "RTA_OIF": index})
 
 
-def _delete_local_route(work: Work, change: Change, index: int, address: str, patience: float) -> None:
+def _delete_local_route(work: Work, change: Change, index: int, address: str, timeout: float) -> None:
     """Delete an IP address's route from the `local` routing table.
 
-    The kernel may not have added the route yet, so retry for up to `patience` seconds.
+    The kernel may not have added the route yet, so retry for up to `timeout` seconds.
     """
     request = _local_route_deletion(index, address)
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout
     while (error := work.host.channels[ROOT].run([request])[0]) is not None:
         if error.errno != errno.ESRCH:
             reason = (
@@ -110,9 +111,9 @@ def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
     for change in changes:
         device = work.host.link(ROOT, change.observed.device)
         if device is not None:
-            marked = work.host.contents[ROOT].given.get(device.index, frozenset())
+            added_by_us = work.host.contents[ROOT].given.get(device.index, frozenset())
             _set_routes(change, change.observed.kernel_routes, frozenset(), batch)
-            set_addresses(change, device.index, frozenset(), marked, batch)
+            set_addresses(change, device.index, frozenset(), added_by_us, batch)
     work.send(ROOT, batch)
     work.done(len(changes))
 

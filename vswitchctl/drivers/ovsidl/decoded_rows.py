@@ -15,7 +15,7 @@ R = TypeVar("R")
 
 
 class _DecodedRows(Generic[T, R]):
-    """An index in the sense of the library `ovs`, which calls `add`, `remove` and `clear`."""
+    """A cache that poses as a table index, so that the library `ovs` calls `add`, `remove` and `clear`."""
 
     columns = ()
 

@@ -77,7 +77,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
                 if self._most and self.received_bytes > self._most:
                     self.error(errno.EMSGSIZE)
                 else:
-                    self._take(data)
+                    self._parse_received(data)
         return (0, self._messages.popleft()) if self._messages else (self.status, None)
 
     def recv_wait(self, poller: Any) -> None:
@@ -86,7 +86,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
         else:
             self.stream.recv_wait(poller)
 
-    def _take(self, data: bytes) -> None:
+    def _parse_received(self, data: bytes) -> None:
         """Add received bytes to the buffer, and parse the JSON-RPC messages in it.
 
         Parsing is postponed until the buffer ends with '}', because every complete message ends that way.
@@ -106,6 +106,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
                 value, start = _DECODER.raw_decode(text, start)
                 self._messages.append(_parse_message(value))
         except json.JSONDecodeError as error:
+            # An error at the end of the text only means that the rest of the message has not arrived yet.
             if error.pos < len(text) and not error.msg.startswith("Unterminated string"):
                 self.error(errno.EPROTO)
         except (ValueError, RecursionError):

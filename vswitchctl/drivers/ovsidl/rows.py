@@ -32,6 +32,9 @@ _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupErr
 """Parsing raises one of these exceptions if a value does not match the type of its column."""
 
 
+_MISSING = object()
+
+
 class PlainColumns(_Columns):  # type: ignore[misc]
     """Stores the columns of an OVSDB row as plain Python values, to save memory.
 
@@ -55,11 +58,11 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         received = self._received
         if received is not None:
             self._read(marshal.loads(received))  # noqa: S302  # This process serialized these bytes.
-        value = dict.get(self, name, self)
-        if type(value) is bytes:
-            self._take(name, marshal.loads(value))  # noqa: S302
-            value = dict.get(self, name, self)
-        return self._table.defaults[name] if value is self else value
+        value: Any = dict.get(self, name, _MISSING)
+        if type(value) is bytes:  # The column holds a large set that has not been parsed yet.
+            self._parse_column(name, marshal.loads(value))  # noqa: S302
+            value = dict.get(self, name, _MISSING)
+        return self._table.defaults[name] if value is _MISSING else value
 
     def snapshot(self) -> bytes | dict[str, Any]:
         """Return a copy of the columns without parsing them. `snapshot_to_json` converts the copy."""
@@ -71,6 +74,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         A column that holds a large set is skipped, and is parsed only when it is first read.
         """
         for name, value in received.items():
+            # A set is encoded as ["set", ELEMENTS], and a map as ["map", PAIRS].
             if (
                 type(value) is list
                 and len(value) == 2
@@ -79,18 +83,18 @@ class PlainColumns(_Columns):  # type: ignore[misc]
             ):
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
-                self._take(name, value)
+                self._parse_column(name, value)
         # Mark the row as parsed after all columns are set, because other threads may read it.
         self._received = None
 
-    def _take(self, name: str, value: Any) -> None:
+    def _parse_column(self, name: str, value: Any) -> None:
         kinds = self._table.kinds
         refused = self._table.refused
         try:
-            dict.__setitem__(self, name, _received(kinds[name], value))
+            dict.__setitem__(self, name, _parse_value(kinds[name], value))
         except _INVALID_VALUE_ERRORS:
             dict.pop(self, name, None)
-            column = name if name in kinds else ""
+            column = name if name in kinds else ""  # All unknown columns share one warning.
             # Warn only once per column, so that a faulty server cannot flood the log.
             if column not in refused:
                 refused.add(column)
@@ -148,11 +152,11 @@ def _committed_columns(row: Any) -> PlainColumns | None:
     """Return the column values of a row, or None if the row has uncommitted changes."""
     attributes = row.__dict__
     data = attributes["_data"]
-    untouched = attributes.get("_changes", _NOTHING) == _NOTHING and not attributes.get("_mutations")
+    untouched = attributes.get("_changes", _NO_CHANGES) == _NO_CHANGES and not attributes.get("_mutations")
     return data if untouched and type(data) is PlainColumns else None
 
 
-_NOTHING: Mapping[str, Any] = {}
+_NO_CHANGES: Mapping[str, Any] = {}
 
 
 class QuickRow(idl.Row):  # type: ignore[misc]
@@ -186,14 +190,14 @@ class QuickRow(idl.Row):  # type: ignore[misc]
             return value
         base = data._table.columns[name].type
         if base.key.ref_table or (base.value is not None and base.value.ref_table):
-            return self._referring(base, value)
+            return self._resolve_references(base, value)
         if kind is tuple:
             value = list(value)
         elif kind is dict:
             value = dict(value)
         return value
 
-    def _referring(self, base: Any, value: Any) -> Any:
+    def _resolve_references(self, base: Any, value: Any) -> Any:
         """Resolve the UUIDs in a column to rows, and omit rows that the client has not received.
 
         The rows are in the order in which the library `ovs` would return them.
@@ -338,8 +342,9 @@ def _default(kind: Any) -> Any:
     return value if kind.is_scalar() else (value,) * kind.n_min
 
 
-def _received(kind: Any, value: Any) -> Any:
+def _parse_value(kind: Any, value: Any) -> Any:
     """Convert a received column value to a plain Python value, with fast paths for common types."""
+    # A compound value is a pair of a tag and the content, such as ["uuid", TEXT] (RFC 7047 section 5.1).
     if kind.value is None:
         if _is_plain(kind.key, value):
             return value if kind.is_scalar() else (value,)

@@ -165,7 +165,7 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
         address = ovs.socket_util.inet_parse_active(suffix, 0, raises=False)
         family, tcp_socket = ovs.socket_util.inet_create_socket_active(socket.SOCK_STREAM, address)
         if tcp_socket is None:
-            return family, None
+            return family, None  # After a failure, the library returns an errno in place of the family.
         tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         tls_socket = context.wrap_socket(
             tcp_socket, do_handshake_on_connect=False, server_hostname=address[0]

@@ -52,7 +52,8 @@ def tls_arguments(directory: Path) -> tuple[str, ...]:
     Identity(directory).context()
     # Before version 3.5, ovsdb-server knows neither TLS 1.3 nor the plus sign, and ignores an option that
     # contains them (stream_ssl_set_protocols in lib/stream-ssl.c).
-    protocols = "TLSv1.2+" if (installed_version() or ()) >= (3, 5) else "TLSv1.2"
+    version = installed_version()
+    protocols = "TLSv1.2+" if version is not None and version >= (3, 5) else "TLSv1.2"
     return (
         f"--private-key={directory / 'host.key'}",
         f"--certificate={directory / 'host.crt'}",

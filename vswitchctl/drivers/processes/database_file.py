@@ -87,8 +87,8 @@ def _create(file: Path, schema: Path, initial: Sequence[Mapping[str, object]]) -
     file.with_name(f".{draft.name}.~lock~").unlink(missing_ok=True)
 
 
-def _convert(file: Path, schema: Path, have: str) -> None:
-    backup = file.with_name(f"{file.name}.before-{have}")
+def _convert(file: Path, schema: Path, old_version: str) -> None:
+    backup = file.with_name(f"{file.name}.before-{old_version}")
     shutil.copy2(file, backup)
     run_tool("convert", str(file), str(schema))
 

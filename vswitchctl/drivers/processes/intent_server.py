@@ -269,8 +269,8 @@ class IntentServer:
         arguments = f"--remote=punix:{self._relay_socket}", f"relay:{DATABASE}:{self.remote}"
         start_database(self._ovsdb_server("intent-gate", *arguments), self._relay_socket)
         try:
-            place = member_address(address)._replace(port=self._port)
-            self.filter.start(place, self._relay_socket, self.gate.pid or 0, self._pki)
+            listen_address = member_address(address)._replace(port=self._port)
+            self.filter.start(listen_address, self._relay_socket, self.gate.pid or 0, self._pki)
         except (UserError, OSError, subprocess.SubprocessError):
             self.close_gate()
             raise

@@ -148,6 +148,7 @@ def _read_records(member: Path) -> Iterator[dict[str, Any]]:
             try:
                 if not head.startswith(CLUSTER_HEADER):
                     raise ValueError(f"a record has the invalid header {head[:40]!r}")
+                # A header has the form "OVSDB CLUSTER LENGTH HASH".
                 record: dict[str, Any] = json.loads(opened.read(int(head.split()[2])))
             except (ValueError, IndexError) as error:
                 raise UserError(

@@ -54,6 +54,7 @@ def _matches_command_line(arguments: list[str], program: str, pidfile: Path) -> 
     name = arguments[0].rpartition("/")[2]
     if name == program:
         return bool({f"--pidfile={pidfile}", f"--pid-file={pidfile}"} & set(arguments))
+    # A Python script or module is the first argument, or the second one after an option such as -m.
     script = arguments[1:3]
     return name.startswith("python") and any(
         Path(text).name == program or text.partition(".")[0] == program for text in script

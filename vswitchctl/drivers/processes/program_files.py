@@ -73,7 +73,10 @@ def _files(program: str) -> tuple[str, ...]:
 
 @function_cache(maxsize=8)
 def _libraries(program: str, _version: str) -> tuple[str, ...]:
-    """Ask the dynamic linker for the libraries of a program, as ldd does (ld.so(8))."""
+    """Ask the dynamic linker for the libraries of a program, as ldd does (ld.so(8)).
+
+    `_version` is only part of the cache key, so that a replaced program is examined again.
+    """
     listing = program_output(program, "--version", LD_TRACE_LOADED_OBJECTS="1")
     return tuple(re.findall(r"=> (/\S+)", listing or ""))
 

@@ -139,6 +139,8 @@ class _Session:
                 self.writes.add(task)
                 task.add_done_callback(self.writes.discard)
                 continue
+            # A message without a method is a reply. A forbidden request is given an unknown method, so that
+            # the relay answers it with an error.
             passes = "method" not in message or method == "transact" or method in PASSED_METHODS
             self._to_relay.write(_encode(message if passes else {**message, "method": "refused"}))
             await self._to_relay.drain()
@@ -182,7 +184,8 @@ class _Server:
     def __init__(self, relay_socket: str, pki: Path) -> None:
         self._relay_socket = relay_socket
         self._files = [pki / name for name in ("ca.crt", "host.crt", "host.key")]
-        self._loaded = self._read_files(), self._load_context()
+        self._loaded_files = self._read_files()
+        self._loaded_context = self._load_context()
         self._turns = defaultdict[str, asyncio.Lock](asyncio.Lock)
         self._tasks = set[asyncio.Task[Any]]()
 
@@ -193,19 +196,21 @@ class _Server:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.verify_mode = ssl.CERT_REQUIRED
-        context.load_verify_locations(self._files[0])
-        context.load_cert_chain(self._files[1], self._files[2], password=lambda: b"")
+        ca_file, certificate, key = self._files
+        context.load_verify_locations(ca_file)
+        context.load_cert_chain(certificate, key, password=lambda: b"")
         return context
 
     def _context(self) -> ssl.SSLContext:
         """Return the TLS context of the current files, or the last valid one while they are replaced."""
         try:
             contents = self._read_files()
-            if contents != self._loaded[0]:
-                self._loaded = contents, self._load_context()
+            if contents != self._loaded_files:
+                self._loaded_context = self._load_context()
+                self._loaded_files = contents
         except OSError as error:
             LOG.warning("cannot load the new certificate, so the previous one stays in use: %s", error)
-        return self._loaded[1]
+        return self._loaded_context
 
     def _keep(self, task: asyncio.Task[Any]) -> None:
         """Hold a reference to a task, because the event loop does not."""

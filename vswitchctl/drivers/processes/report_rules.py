@@ -55,7 +55,8 @@ class Refused(Exception):
 
 def is_read_only(operations: Iterable[object]) -> bool:
     return all(
-        isinstance(one, dict) and isinstance(one.get("op"), str) and one["op"] in READS for one in operations
+        isinstance(operation, dict) and isinstance(operation.get("op"), str) and operation["op"] in READS
+        for operation in operations
     )
 
 
@@ -69,25 +70,26 @@ def _confine(host: str, operation: object) -> Operation:
         raise Refused(PERMISSION_ERROR, "an operation must be an object")
     kind = str(operation.get("op"))
     table = str(operation.get("table"))
-    # A transaction that waits would run after the quotas were checked.
+    # A `wait` must not block, because the quota check would be outdated when the transaction continues.
     if kind in READS and (kind != "wait" or operation.get("timeout") == 0):
         return operation
-    owner = HOST_MAY_WRITE.get(table)
+    owner_column = HOST_MAY_WRITE.get(table)
     row = operation.get("row")
     where = operation.get("where")
-    if host and owner and kind == "insert" and isinstance(row, dict) and row.get(owner) == host:
+    if host and owner_column and kind == "insert" and isinstance(row, dict) and row.get(owner_column) == host:
         limit = QUOTAS[table].row_bytes
         if len(json.dumps(row)) > limit:
             raise Refused(QUOTA_ERROR, f"a row of table {table} may have at most {limit} bytes")
         # A string column also accepts ["set", [TEXT]], which the quota of addresses would overlook.
         if all(isinstance(value, str | int) for value in row.values()):
             return operation
-    if host and owner and kind == "delete" and isinstance(where, list):
-        is_own = [owner, "==", host]
-        if is_own in where:
+    if host and owner_column and kind == "delete" and isinstance(where, list):
+        owner_condition = [owner_column, "==", host]
+        if owner_condition in where:
             return operation
+        # A deletion by UUID is accepted, but is restricted to the rows of this host.
         if len(where) == 1 and isinstance(where[0], list) and where[0][:2] == ["_uuid", "=="]:
-            return {**operation, "where": [*where, is_own]}
+            return {**operation, "where": [*where, owner_condition]}
     raise Refused(PERMISSION_ERROR, f"host '{host}' may only insert and delete its own reports")
 
 
@@ -99,28 +101,30 @@ async def check_quotas(host: str, operations: Sequence[Operation], select: Selec
             inserted[operation["table"]].append(operation["row"])
     for table, rows in inserted.items():
         columns = ("_uuid", "topology", "network", "ip", "domain") if table == "Member" else ("_uuid",)
-        own = await select(table, [[HOST_MAY_WRITE[table], "==", host]], columns)
+        stored = await select(table, [[HOST_MAY_WRITE[table], "==", host]], columns)
         limit = QUOTAS[table].rows
-        if len(own) + len(rows) > limit:
+        if len(stored) + len(rows) > limit:
             raise Refused(QUOTA_ERROR, f"host '{host}' may have at most {limit} rows in table {table}")
         if table == "Member":
-            await _check_addresses(host, own, rows, select)
+            await _check_addresses(host, stored, rows, select)
 
 
-async def _check_addresses(host: str, own: Iterable[Row], inserted: Iterable[Row], select: Select) -> None:
+async def _check_addresses(host: str, stored: Iterable[Row], inserted: Iterable[Row], select: Select) -> None:
     """Refuse new addresses beyond the quota. An address that is in use already is never refused."""
-    held = _group_addresses(own)
+    held = _group_addresses(stored)
     for (topology, name), addresses in _group_addresses(inserted).items():
         kept = held[topology, name]
         scope = [["scope", "==", topology]]
         for network in await select("Network", [*scope, ["name", "==", name]], ("subnets", "range")):
-            keys = _as_list(network["subnets"]), _as_list(network["range"])
-            if not find_exceeded_quota(*keys, kept, addresses - kept):
+            subnets_and_ranges = _as_list(network["subnets"]), _as_list(network["range"])
+            if not find_exceeded_quota(*subnets_and_ranges, kept, addresses - kept):
                 continue
+            # Check again without the addresses that other hosts also use.
             where = [["topology", "==", topology], ["network", "==", name], ["host", "!=", host]]
             rows_of_others = await select("Member", where, ("topology", "network", "ip"))
             elsewhere = _group_addresses(rows_of_others)[topology, name]
-            reason = find_exceeded_quota(*keys, kept - elsewhere, addresses - kept - elsewhere)
+            reason = find_exceeded_quota(*subnets_and_ranges, kept - elsewhere, addresses - kept - elsewhere)
+            # The quota applies only if the topology spans several hosts.
             if reason and len(await select("Topology_Host", scope, ("name",))) > 1:
                 raise Refused(QUOTA_ERROR, reason)
 

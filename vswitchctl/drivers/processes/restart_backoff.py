@@ -15,4 +15,7 @@ MAX_BACKOFF: Final = 30.0
 
 def backoff(attempts: int) -> float:
     """Return the delay before the next restart. Repeated attempts wait 0, 1, 2, 4 seconds and so on."""
-    return 0.0 if attempts == 0 else min(2.0 ** min(attempts - 1, 10), MAX_BACKOFF)
+    if attempts == 0:
+        return 0.0
+    doublings = min(attempts - 1, 10)  # The limit keeps the power from overflowing.
+    return min(2.0**doublings, MAX_BACKOFF)

@@ -37,7 +37,7 @@ class RestartLog:
         A write error is only logged, so that it does not prevent a server from starting.
         """
         with self._lock:
-            restarts = self.read()[-MAX_RECORDED_RESTARTS + 1 :]
+            restarts = self.read()[-(MAX_RECORDED_RESTARTS - 1) :]  # Leave room for the new entry.
             number = restarts[-1].number + 1 if restarts else 1
             restarts = (*restarts, Restart(number, time.time(), process, str(log), failure))
             try:

@@ -61,7 +61,8 @@ class Supervisor:
         self._servers = servers
         self._log = log
         self._restart_count = 0
-        self._closed, self._close = os.pipe()
+        # Closing the write end of this pipe wakes the thread and tells it to stop.
+        self._shutdown_read, self._shutdown_write = os.pipe()
         self._thread = threading.Thread(target=self._run, name=f"supervise-{servers.name}", daemon=True)
 
     def start(self) -> None:
@@ -69,10 +70,10 @@ class Supervisor:
 
     def close(self) -> None:
         """Stop the supervisor's thread, and wait for any restart that is in progress."""
-        os.close(self._close)
+        os.close(self._shutdown_write)
         if self._thread.is_alive():
             self._thread.join()
-        os.close(self._closed)
+        os.close(self._shutdown_read)
 
     def _run(self) -> None:
         attempts = 0
@@ -89,24 +90,25 @@ class Supervisor:
                 failure, failed = self._start(failure, failed)
                 # A planned stop, as in a CA rotation, leaves nothing to restart and must not add a delay.
                 if failure or self._restart_count > earlier_restarts:
-                    attempts = attempts + 1
+                    attempts += 1
                     last_start = time.monotonic()
                 elif self._wait((), RECHECK_INTERVAL):
                     return
                 if not failure:
                     break
 
-    def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
+    def _start(self, last_failure: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
         """Try to start the stopped processes, and return (error message, names of failed processes).
 
         Pass in the previous result, so that the same error is not logged twice.
         """
         try:
-            self._servers.start(lambda daemon: None if known else self._record_restart(daemon))
+            # After a failure, a restart is recorded only below, once it has succeeded.
+            self._servers.start(lambda daemon: None if last_failure else self._record_restart(daemon))
         except (VswitchctlError, OSError, subprocess.SubprocessError) as error:
             failure = str(error)
-            if failure == known:
-                return known, failed
+            if failure == last_failure:
+                return last_failure, failed
             LOG.error("%s: %s", self._servers.name, failure)
             stopped = [daemon for daemon in self._servers.daemons() if daemon.pid is None]
             for daemon in stopped:
@@ -143,7 +145,7 @@ class Supervisor:
         Return True immediately if the supervisor is shutting down.
         """
         poll = select.poll()
-        for descriptor in (self._closed, *processes):
+        for descriptor in (self._shutdown_read, *processes):
             poll.register(descriptor, select.POLLIN)
         ready = poll.poll(None if seconds is None else seconds * 1000)
-        return self._closed in {descriptor for descriptor, _ in ready}
+        return self._shutdown_read in {descriptor for descriptor, _ in ready}

@@ -30,6 +30,7 @@ ovs-vswitchd refuses a route through a bridge until its main loop has noticed th
 _ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC ")
 """This pattern matches a user-added route in the output of ovs/route/show (lib/ovs-router.c)."""
 
+# The empty third group stands for the gateway, so that both patterns have the same groups.
 _LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC \S+ local")
 """This pattern matches the kernel's local routes in `ovs/route/show`, except link-local routes."""
 
@@ -101,7 +102,8 @@ class TunnelRoutes:
             if not refused:
                 return ""
             commands = [command for command, _ in refused]
-            reason = f"{refused[0][1]} ({' '.join(commands[0][1:])})"
+            (_, *arguments), first_error = refused[0]
+            reason = f"{first_error} ({' '.join(arguments)})"
         return reason
 
 

@@ -124,7 +124,8 @@ def _parse_lines(command: str, reply: bytearray) -> list[str] | None:
     if prefix and suffix:
         lines = str(memoryview(reply)[prefix.end() : suffix.start()], "utf-8").split(r"\n")
         # Skip the slow JSON decoding if no line contains a backslash escape.
-        if not any(map(contains, lines, repeat("\\"))):
+        has_escapes = any(map(contains, lines, repeat("\\")))  # This is faster than a generator.
+        if not has_escapes:
             return lines[:-1] if lines[-1] == "" else lines
     try:
         message = json.loads(reply)

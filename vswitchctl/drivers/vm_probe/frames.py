@@ -20,7 +20,7 @@ PROBE_MAC: Final = "02:76:73:68:6c:74"
 _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
 """The low 64 bits of a probe's IPv6 source address, derived from PROBE_MAC (RFC 4291 appendix A)."""
 
-_PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
+_PROBE_LINK_LOCAL: Final = str(IPv6Address((0xFE80 << 112) | _PROBE_IDENTIFIER))
 _BROADCAST = "ff:ff:ff:ff:ff:ff"
 _ALL_NODES_MAC = "33:33:00:00:00:01"
 _ALL_NODES = "ff02::1"
@@ -31,6 +31,18 @@ MAX_SEARCH_PREFIX: Final = 24
 """The prefix length of the largest IPv4 range that is scanned to find a VM's address."""
 
 _ARP_TARGET: Final = slice(-4, None)
+
+# These positions count from the start of an untagged Ethernet frame (RFC 826, RFC 4861 section 4.4).
+_SOURCE_MAC: Final = slice(6, 12)
+_ETHERTYPE: Final = slice(12, 14)
+_ARP_SENDER: Final = slice(28, 32)
+_IPV6_SOURCE: Final = slice(22, 38)
+_ICMPV6_TYPE: Final = 54
+_ADVERTISED_TARGET: Final = slice(62, 78)
+
+_ARP_FRAME_BYTES: Final = 42
+_MIN_ICMPV6_FRAME_BYTES: Final = 62
+_VLAN_TAG_BYTES: Final = 4
 
 
 @function_cache(maxsize=8192)
@@ -61,11 +73,12 @@ def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
     interface = ip_interface(address)
     target = str(interface.ip)
     if interface.version == 6:
+        # The solicited-node group and its MAC address end with the last 24 bits of the address.
         suffix = int(interface.ip) & 0xFFFFFF
         group_mac = f"33:33:ff:{suffix.to_bytes(3, 'big').hex(':')}"
         return (_solicitation(group_mac, tag, PROBE_MAC, str(IPv6Address(_SOLICITED_NODE | suffix)), target),)
     probe = _arp_request(_BROADCAST, tag, mac, _NO_ADDRESS, target)
-    if interface.network.prefixlen > 30:
+    if interface.network.prefixlen > 30:  # A /31 or /32 has no unused network address.
         return (probe,)
     return probe, _arp_request(_BROADCAST, tag, PROBE_MAC, str(interface.network.network_address), target)
 
@@ -77,13 +90,14 @@ def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
     if isinstance(subnet, IPv6Network):
         # Ping the IPv6 all-nodes address, with a source address in the VM's expected subnet.
         # A VM prefers to reply from an address in the same subnet as the sender (RFC 6724).
-        source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
+        source = IPv6Address(int(subnet.network_address) | (_PROBE_IDENTIFIER & int(subnet.hostmask)))
         echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
         if source != interface.ip:
             yield _icmpv6_frame(_ALL_NODES_MAC, tag, str(source), _ALL_NODES, echo)
         return
     # Building frames with os-ken is slow, so build one ARP frame and vary only its target address.
-    template = bytearray(unicast_probe(mac, tag, address)[: 46 if tag else 42])
+    unpadded_length = _ARP_FRAME_BYTES + (_VLAN_TAG_BYTES if tag else 0)
+    template = bytearray(unicast_probe(mac, tag, address)[:unpadded_length])
     neighbourhood = IPv4Network((int(interface.ip), max(subnet.prefixlen, MAX_SEARCH_PREFIX)), strict=False)
     for candidate in neighbourhood:
         template[_ARP_TARGET] = candidate.packed
@@ -93,15 +107,17 @@ def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
 def sender_of(frame: bytes) -> tuple[str, str] | None:
     """Return the MAC address and the IP address that a VM claims in an ARP or ICMPv6 frame.
 
-    The frame is untrusted and has no VLAN tag. RFC 826 and RFC 4861 section 4.4 define the offsets.
+    The frame is untrusted and has no VLAN tag.
     """
-    mac = frame[6:12].hex(":")
-    ethertype = int.from_bytes(frame[12:14], "big")
-    if ethertype == ETH_TYPE_ARP and len(frame) >= 42:
-        return mac, str(IPv4Address(frame[28:32]))
-    if ethertype == ETH_TYPE_IPV6 and len(frame) >= 62:
-        is_advertisement = frame[54] == icmpv6.ND_NEIGHBOR_ADVERT and len(frame) >= 78
-        return mac, str(IPv6Address(frame[62:78] if is_advertisement else frame[22:38]))
+    mac = frame[_SOURCE_MAC].hex(":")
+    ethertype = int.from_bytes(frame[_ETHERTYPE], "big")
+    if ethertype == ETH_TYPE_ARP and len(frame) >= _ARP_FRAME_BYTES:
+        return mac, str(IPv4Address(frame[_ARP_SENDER]))
+    if ethertype == ETH_TYPE_IPV6 and len(frame) >= _MIN_ICMPV6_FRAME_BYTES:
+        is_advertisement = (
+            frame[_ICMPV6_TYPE] == icmpv6.ND_NEIGHBOR_ADVERT and len(frame) >= _ADVERTISED_TARGET.stop
+        )
+        return mac, str(IPv6Address(frame[_ADVERTISED_TARGET] if is_advertisement else frame[_IPV6_SOURCE]))
     return None
 
 

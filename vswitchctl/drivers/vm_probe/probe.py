@@ -14,6 +14,9 @@ from vswitchctl.model.identifiers import strip_prefix_length
 
 MAX_ATTEMPTS: Final = 5
 
+_THOROUGH_ATTEMPT: Final = 2
+"""This attempt, counted from 0, also sends broadcasts, probes former addresses and scans subnets."""
+
 MAX_SEARCHES: Final = 16
 """The maximum number of address scans in one call of `probe_interfaces`.
 
@@ -65,7 +68,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
     with closing(TapSocket()) as taps:
         for attempt in range(MAX_ATTEMPTS):
             for position, (number, is_ipv6) in enumerate(sorted(waiting)):
-                search = attempt == 2 and position < MAX_SEARCHES
+                search = attempt == _THOROUGH_ATTEMPT and position < MAX_SEARCHES
                 taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
             # Even if sending the probes was slow, leave at least a tenth of the timeout for the replies.
             deadline = max(started + timeout * (attempt + 1) / MAX_ATTEMPTS, time.monotonic() + timeout / 10)
@@ -80,7 +83,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
                     waiting.discard(expected[device, address])
                 if not waiting:
                     return ProbeResult(senders)
-        return ProbeResult(senders, not taps.has_lost_frames())
+        return ProbeResult(senders, is_complete=not taps.has_lost_frames())
 
 
 def _probes(target: ProbeTarget, is_ipv6: bool, attempt: int, search: bool) -> Iterator[bytes]:
@@ -88,9 +91,9 @@ def _probes(target: ProbeTarget, is_ipv6: bool, attempt: int, search: bool) -> I
     addresses = [address for address in target.addresses if (":" in address) == is_ipv6]
     for address in addresses:
         yield frames.unicast_probe(target.mac, target.tag, address)
-        if attempt == 2:
+        if attempt == _THOROUGH_ATTEMPT:
             yield from frames.broadcast_probes(target.mac, target.tag, address)
-    if attempt == 2:
+    if attempt == _THOROUGH_ATTEMPT:
         for address in target.former_addresses:
             yield frames.unicast_probe(target.mac, target.tag, address)
     if search:

@@ -27,6 +27,11 @@ _PACKET_QDISC_BYPASS = 20
 _SO_RCVBUFFORCE = 33
 _SIOCGIFMTU: Final = 0x8921
 
+_ETHERTYPE_OFFSET = 12
+_NEXT_HEADER_OFFSET = 20
+_ICMPV6_TYPE_OFFSET = 54
+
+# These are ICMPv6 types.
 _ECHO_REPLY = 129
 _SOLICITATION = 135
 _ADVERTISEMENT = 136
@@ -39,12 +44,12 @@ _FILTER: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
         Instruction(bpf.IF_EQUAL, socket.PACKET_OUTGOING, then="ignore"),
-        Instruction(bpf.LOAD_HALF, 12),
+        Instruction(bpf.LOAD_HALF, _ETHERTYPE_OFFSET),
         Instruction(bpf.IF_EQUAL, _ETH_P_ARP, then="receive"),
         Instruction(bpf.IF_EQUAL, _ETH_P_IPV6, otherwise="ignore"),
-        Instruction(bpf.LOAD_BYTE, 20),
+        Instruction(bpf.LOAD_BYTE, _NEXT_HEADER_OFFSET),
         Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="ignore"),
-        Instruction(bpf.LOAD_BYTE, 54),
+        Instruction(bpf.LOAD_BYTE, _ICMPV6_TYPE_OFFSET),
         Instruction(bpf.IF_EQUAL, _ECHO_REPLY, then="receive"),
         Instruction(bpf.IF_EQUAL, _SOLICITATION, then="receive"),
         Instruction(bpf.IF_EQUAL, _ADVERTISEMENT, otherwise="ignore"),
@@ -106,6 +111,7 @@ def read_mtus(devices: Iterable[str]) -> dict[str, int]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
         for device in devices:
             with suppress(OSError):
+                # In struct ifreq, the MTU follows the 16 bytes of the name.
                 request = fcntl.ioctl(control, _SIOCGIFMTU, struct.pack("16s24x", device.encode()))
                 (mtus[device],) = struct.unpack_from("i", request, 16)
     return mtus

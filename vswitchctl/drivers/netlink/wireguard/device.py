@@ -70,6 +70,7 @@ def configure_device(spec: DeviceSpec) -> None:
                 lambda ip: ip.link("add", ifname=WIREGUARD_DEVICE, kind="wireguard", group=DEVICE_GROUP)
             )
         has_changed = _correct_device(spec)
+        # A second pass must find nothing left to correct.
         if has_changed and _correct_device(spec):
             raise ApplyError(
                 f"device '{WIREGUARD_DEVICE}' does not keep its configuration",
@@ -123,14 +124,14 @@ def _tunnel_filter(address: str, udp_ports: Collection[int]) -> bytes:
         [
             Instruction(bpf.LOAD_BYTE, 0),
             Instruction(bpf.IF_EQUAL, 0x45, otherwise="drop"),  # The header is IPv4 without options.
-            Instruction(bpf.LOAD_BYTE, 9),
+            Instruction(bpf.LOAD_BYTE, 9),  # Load the protocol.
             Instruction(bpf.IF_EQUAL, socket.IPPROTO_UDP, otherwise="drop"),
-            Instruction(bpf.LOAD_WORD, 16),
+            Instruction(bpf.LOAD_WORD, 16),  # Load the destination address.
             Instruction(bpf.IF_EQUAL, int(IPv4Address(address)), otherwise="drop"),
             # Reading beyond the end of a packet would end the program with 0, which accepts the packet.
-            Instruction(bpf.LOAD_HALF, 2),
-            Instruction(bpf.IF_GREATER, 27, otherwise="drop"),
-            Instruction(bpf.LOAD_HALF, 22),
+            Instruction(bpf.LOAD_HALF, 2),  # Load the total length.
+            Instruction(bpf.IF_GREATER, 27, otherwise="drop"),  # The IPv4 and UDP headers need 28 bytes.
+            Instruction(bpf.LOAD_HALF, 22),  # Load the UDP destination port.
             *(Instruction(bpf.IF_EQUAL, port, then="accept") for port in sorted(udp_ports)),
             "drop",
             Instruction(bpf.RETURN, ingress_filter.TC_ACT_SHOT),
