@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import cached_property, lru_cache
 from itertools import product
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS, single_addresses
-from vswitchctl.diagnostics.verification.assertions.attachments import list_attachments
-from vswitchctl.diagnostics.verification.assertions.connections import End
+from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, single_addresses
 from vswitchctl.diagnostics.verification.assertions.filters import Remote
-from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, count_pairs
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.routers import Entrance, router_models
 from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE, services
@@ -45,7 +43,7 @@ class Expectations:
         work.lift_limit()
         self.site = Site(topology, work, replies=_REPLIES)
         self.endpoints: Mapping[str, Endpoint] = {one.end: one for one in _list_endpoints(self.site)}
-        self.pair = lru_cache(1)(lambda a, b: Pair(self.site, self.endpoints[a], self.endpoints[b]))
+        self.pair = lru_cache(1)(lambda a, b: Pair(self.endpoints[a], self.endpoints[b]))
         self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
 
     @cached_property
@@ -57,14 +55,15 @@ class Expectations:
         signs = self._sign_addresses(Ranges.union(known))
 
         def sign(addresses: Ranges) -> frozenset[Hashable]:
-            return frozenset(signs[address] for span in addresses.pairs() for address in range(*span))
+            return frozenset(signs[address] for address in addresses.numbers())
 
         members = defaultdict[Hashable, list[Endpoint]](list)
         for one in self.endpoints.values():
-            party, routes, _ = one.sender
             own = sign(one.primary), sign(one.station.addresses - one.primary), sign(one.link_local)
             nat = frozenset((sign(addresses), use) for addresses, use in outer[one.end])
-            members[one.station.port, one.station.acls, party.identity, routes, own, nat].append(one)
+            members[
+                one.station.port, one.station.acls, one.party.identity, one.party.routes, own, nat
+            ].append(one)
         return tuple(members.values())
 
     def _sign_addresses(self, addresses: Ranges) -> Mapping[int, tuple[int, ...]]:
@@ -73,18 +72,16 @@ class Expectations:
             *VERSIONS.values(),
             *(some for router in router_models(self.topology) for some in router.table.values()),
         }
-        for routes in {one.sender.routes for one in self.endpoints.values()}:
+        for routes in {one.party.routes for one in self.endpoints.values()}:
             sets.update((routes.on_link, routes.by_gateway, routes.by_others))
-        for rules in {
-            end.party.filter for one in self.endpoints.values() for end in (one.sender, one.receiver)
-        }:
+        parties = [one.party for one in self.endpoints.values()]
+        for rules in {party.outbound for party in parties} | {party.inbound for party in parties}:
             pieces = sorted(rules.split(Remote(addresses)), key=lambda piece: piece.addresses.size)
             sets.update(piece.addresses for piece in pieces[:-1])  # The others imply the largest piece.
         signs = defaultdict[int, tuple[int, ...]](tuple)
         for number, some in enumerate(sets):
-            for span in (some & addresses).pairs():
-                for address in range(*span):
-                    signs[address] += (number,)
+            for address in (some & addresses).numbers():
+                signs[address] += (number,)
         return signs
 
     @cached_property
@@ -109,8 +106,8 @@ class Expectations:
         return ((a.end, b.end) for a in self.classes[source] for b in self.classes[to] if a.node != b.node)
 
     def count(self, source: int, to: int) -> int:
-        nodes = Counter(one.node for one in self.classes[source])
-        return sum(len(self.classes[source]) - nodes[one.node] for one in self.classes[to])
+        senders = [one.station for one in self.classes[source]]
+        return count_pairs(senders, [one.station for one in self.classes[to]])
 
     def pairs(self) -> Iterator[tuple[str, str]]:
         return ((a.end, b.end) for a, b in product(self.endpoints.values(), repeat=2) if a.node != b.node)
@@ -118,32 +115,27 @@ class Expectations:
     def by_gateway(self, source: str, to: str, version: int) -> bool:
         """Check whether the source uses its network's gateway as the next hop to the destination."""
         return bool(
-            self.endpoints[source].sender.routes.by_gateway & self.endpoints[to].primary & VERSIONS[version]
+            self.endpoints[source].party.routes.by_gateway & self.endpoints[to].primary & VERSIONS[version]
         )
 
 
 def _list_endpoints(site: Site) -> Iterator[Endpoint]:
     topology = site.topology
-    attachments = list_attachments(topology)
     attached = wires(topology).attached
     for station in site.stations:
         if station.is_stand_in or station.port.is_uplink or station.bypasses or station.controlled_bridge:
             continue
         network = station.port.network
-        primary, routes = attachments[station.name]
-        party = site.party_of([station], "out", EVERY_ADDRESS)
-        inbound = site.policy.filter(station.acls, "in")
         yield Endpoint(
-            station.name,
-            station.node,
-            network,
-            topology.networks[network].tenant,
-            attached.get(network, {}).get(station.name, ""),
-            station,
-            primary,
-            single_addresses([link_local_address(topology.endpoint_mac(station.name))]),
-            End(party, routes, inbound),
-            End(party._replace(filter=inbound), routes, party.filter),
+            end=station.name,
+            node=station.node,
+            network=network,
+            tenant=topology.networks[network].tenant,
+            switch=attached.get(network, {}).get(station.name, ""),
+            station=station,
+            primary=site.attachments[station.name].primary,
+            link_local=single_addresses([link_local_address(topology.endpoint_mac(station.name))]),
+            party=Party(site, [station]),
         )
 
 
@@ -161,14 +153,13 @@ def _outer_addresses(
     found = defaultdict[str, list[tuple[Ranges, Hashable]]](list)
     for one in endpoints:
         pool = pools.get(one.network, NOTHING)
-        for span in (one.station.addresses & VERSIONS[4]).pairs():
-            for address in range(*span):
-                if pool:
-                    paired = Range(pool.edges[0], pool.edges[1] - 1).paired_address(address)
-                    found[one.end].append((Ranges.one(paired), address in one.primary))
-                for entrance in entrances.get((one.network, address), ()):
-                    use = entrance.services, entrance.port, entrance.is_on_host, address in one.primary
-                    found[one.end].append((entrance.addresses, use))
+        for address in (one.station.addresses & VERSIONS[4]).numbers():
+            if pool:
+                paired = Range(pool.edges[0], pool.edges[1] - 1).paired_address(address)
+                found[one.end].append((Ranges.one(paired), address in one.primary))
+            for entrance in entrances.get((one.network, address), ()):
+                use = entrance.services, entrance.port, entrance.is_on_host, address in one.primary
+                found[one.end].append((entrance.addresses, use))
     return found
 
 

@@ -11,6 +11,7 @@ from typing import Literal
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.verification.assertions.connections import is_linked
 from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import line_of
@@ -112,11 +113,11 @@ class Isolation:
                 continue
             pair = expected.pair(a.end, b.end)
             # If the file gives a sender no way off its LAN, the assumption about uplinks covers the rest.
-            routes = a.sender.routes
+            routes = a.party.routes
             may_leave = a.network in routers or routes.by_gateway or routes.by_others
             for way in pair.ways:
-                is_outer = (may_leave if way.is_relayed else way.targets) and pair.is_linked(way)
-                if is_outer and any(passages(expected.site, a.sender.party, b.receiver.party, way)):
+                is_outer = (may_leave if way.is_relayed else way.targets) and is_linked(a.party, b.party, way)
+                if is_outer and any(passages(a.party, b.party, way)):
                     for tenant, other in permutations((a.tenant, b.tenant)):
                         found.setdefault((tenant, other, way.is_certain), set()).update(names)
         return found

@@ -10,6 +10,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     EVERY_ADDRESS,
     VERSIONS,
     address_text,
+    range_text,
     single_addresses,
     subnets,
 )
@@ -28,13 +29,14 @@ from vswitchctl.diagnostics.verification.assertions.services import (
 )
 from vswitchctl.diagnostics.verification.assertions.stations import (
     Port,
+    Station,
     declared_addresses,
     joining_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.ways import Terminal, Way
+from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.predictions import USABLE_SOURCES, Endpoint, choose_host
-from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forward
+from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -54,7 +56,8 @@ class NatPath(NamedTuple):
     """An endpoint's inbound or outbound access to an external network through NAT.
 
     - `addresses` has the NAT addresses, or the endpoint's own address for IPv6.
-    - `own` and `peer` are the addresses of the endpoint and of the outside in the test packet `traffic`.
+    - `endpoint_address` and `peer` are the addresses of the endpoint and of the outside in the test packet.
+    - `rule` is the number under which the stored topology has the line of the NAT entry.
     - `service` is set only for port forwarding, for example to 'tcp 8080'.
     - `clients` has the allowed addresses, if only the client's address selects the target.
     - `through_host` is true if the exit host replaces the address with its own.
@@ -64,7 +67,7 @@ class NatPath(NamedTuple):
     end: str
     addresses: Ranges
     router: str
-    own: str
+    endpoint_address: str
     peer: str
     traffic: Traffic
     service: str
@@ -74,24 +77,40 @@ class NatPath(NamedTuple):
 
     @property
     def address(self) -> str:
-        first, stop = self.addresses.edges
-        return "-".join(map(address_text, dict.fromkeys((first, stop - 1))))
+        return range_text(self.addresses)
 
 
-def traffic_of(service: int) -> Traffic:
+def _traffic_of(service: int) -> Traffic:
     packet = Packet.of(service)
     name = packet.name.lower() if packet.has_port else "icmp"
-    return Traffic(name, packet.version, packet.protocol, packet.port if packet.has_port else 0)
+    return Traffic(name, packet.version, packet.protocol, port=packet.port if packet.has_port else 0)
 
 
 def find_nat_paths(expected: Expectations) -> Iterator[NatPath]:
     """Yield each way in or out on which the ACLs let some ping, TCP or UDP packet or forwarded port pass."""
     for router in router_models(expected.topology):
-        inside = [one for one in expected.endpoints.values() if one.network in router.networks]
-        for version in (4, 6):
+        inside = [endpoint for endpoint in expected.endpoints.values() if endpoint.network in router.networks]
+        for version in VERSIONS:
             if routes_to_outside(expected.topology, expected.topology.routers[router.name], version):
                 paths = _Outside(expected.site, router, version).list_paths(inside)
+                # The port forwards come last, in the order of the file.
                 yield from sorted(paths, key=lambda path: path.rule if path.service else 0)
+
+
+def _outside_party(site: Site, network: str) -> Party:
+    """Return a party without rules that has every address and is every next hop in an outside network."""
+    port = Port(network, forged=EVERY_ADDRESS, accepted=EVERY_ADDRESS, hops=EVERY_ADDRESS, is_uplink=True)
+    station = Station("the outside", node="", entity="", port=port, addresses=NOTHING, labels=frozenset())
+    return Party(site, [station])
+
+
+def _find_clients(topology: Topology, router: RouterModel) -> Ranges:
+    """Return the addresses from which an outside system can connect, because nothing inside may have them."""
+    taken = [declared_addresses(topology)[router.outside], exit_only_addresses(topology)]
+    taken += joining_addresses(topology).values()
+    for name in router.networks:
+        taken += [router.routed_into(name), subnets(topology.networks[name].subnets)]
+    return USABLE_SOURCES - Ranges.union(taken)
 
 
 class _Outside:
@@ -99,101 +118,118 @@ class _Outside:
 
     def __init__(self, site: Site, router: RouterModel, version: int) -> None:
         topology = site.topology
-        self._site = site
+        declared = topology.routers[router.name]
+        self._ways = site.ways
         self._router = router
         self._version = version
-        declared = topology.routers[router.name]
-        port = Port(router.outside, EVERY_ADDRESS, EVERY_ADDRESS, hops=EVERY_ADDRESS, is_uplink=True)
-        self._party = Party((), Terminal(port, NOTHING), 0, site.policy.filter((), "in"), EVERY_ADDRESS)
+        self._party = _outside_party(site, router.outside)
+        # An IPv4 next hop is the best peer, because it is the only outside system that is known to exist.
         next_hop = single_addresses([routes_to_outside(topology, declared, version)[0].via])
         self._next_hop = next_hop if version == 4 and router.exit is None else NOTHING
-        taken = [declared_addresses(topology)[router.outside], exit_only_addresses(topology)]
-        taken += joining_addresses(topology).values()
-        for name in router.networks:
-            taken += router.routed_into(name), subnets(topology.networks[name].subnets)
-        self._clients = (USABLE_SOURCES - Ranges.union(taken)) | self._next_hop
+        self._preferred_peers = (self._next_hop, single_addresses([INTERNET[version]]), *EXAMPLES)
+        self._clients = _find_clients(topology, router) | self._next_hop
         self._servers = (self._clients - subnets(topology.networks[router.outside].subnets)) | self._next_hop
-        self._preferred = self._next_hop, single_addresses([INTERNET[version]]), *EXAMPLES
-        self._floating = {
-            single_addresses([text]): FLOATING_RULE + n for n, text in enumerate(declared.floating, 1)
+        self._floating_rules = {
+            single_addresses([text]): FLOATING_RULE + number
+            for number, text in enumerate(declared.floating, 1)
         }
-        self._forwards: dict[str, tuple[int, Forward]] = {
-            Section.ROUTERS.part(router.name, "forwards", number): (FORWARD_RULE + number, forward)
-            for number, forward in enumerate(declared.forwards, 1)
+        self._forward_numbers: dict[str, int] = {
+            Section.ROUTERS.part(router.name, "forwards", number): number
+            for number in range(1, len(declared.forwards) + 1)
         }
+        self._forwards = declared.forwards
         self._public = subnets(router.exit.public) if router.exit else EVERY_ADDRESS
 
     def list_paths(self, endpoints: Iterable[Endpoint]) -> Iterator[NatPath]:
-        ways = self._site.ways
-        for one in endpoints:
-            routed = one.station.addresses & ways.routed_addresses(one.network) & VERSIONS[self._version]
-            if not routed:
+        for endpoint in endpoints:
+            routed = self._ways.routed_addresses(endpoint.network) & VERSIONS[self._version]
+            candidates = endpoint.station.addresses & routed
+            if not candidates:
                 continue
-            own = Ranges.one(routed.choose(one.primary & _GLOBAL, _GLOBAL, one.primary))
-            terminal = one.sender.party.terminal
-            outbound: list[NatPath] = []
-            for way in ways.inside(terminal, self._party.terminal):
-                if way.is_certain and way.sources & own and way.destinations & self._servers:
-                    narrowed = way._replace(sources=own, destinations=way.destinations & self._servers)
-                    outbound += self._choose(one, narrowed, own, incoming=False)
-            yield from sorted(outbound, key=lambda path: single_addresses([path.peer]) != self._next_hop)[:1]
-            for way in ways.inside(self._party.terminal, terminal):
-                target = way.targets & one.station.addresses if way.targets else way.destinations & own
-                if target:
-                    destinations = way.destinations if way.targets else own
-                    narrowed = way._replace(sources=way.sources & self._clients, destinations=destinations)
-                    yield from self._choose(one, narrowed, target, incoming=True)
+            address = Ranges.one(candidates.choose(endpoint.primary & _GLOBAL, _GLOBAL, endpoint.primary))
+            # One way out is enough.
+            outgoing = list(self._list_outgoing(endpoint, address))
+            to_next_hop = [path for path in outgoing if single_addresses([path.peer]) == self._next_hop]
+            yield from (to_next_hop or outgoing)[:1]
+            yield from self._list_incoming(endpoint, address)
 
-    def _choose(self, one: Endpoint, way: Way, own: Ranges, *, incoming: bool) -> Iterator[NatPath]:
-        """Yield the path of a way, unless the rules drop all its packets."""
-        addresses = way.destinations if incoming else way.seen or own
-        source_rule = SOURCE_RULE if self._version == 4 else 0
-        rule, forward = self._forwards.get(way.entity, (self._floating.get(addresses, source_rule), None))
+    def _list_outgoing(self, endpoint: Endpoint, address: Ranges) -> Iterator[NatPath]:
+        for whole in self._ways.inside(endpoint.party.terminal, self._party.terminal):
+            way = whole._replace(
+                sources=whole.sources & address, destinations=whole.destinations & self._servers
+            )
+            if way.is_certain and not way.is_empty:
+                yield from self._choose_packet(endpoint, way, address, incoming=False)
+
+    def _list_incoming(self, endpoint: Endpoint, address: Ranges) -> Iterator[NatPath]:
+        for whole in self._ways.inside(self._party.terminal, endpoint.party.terminal):
+            # NAT may lead to any address of the endpoint.
+            way = whole.narrowed(self._clients, endpoint.station.addresses if whole.targets else address)
+            if not way.is_empty:
+                yield from self._choose_packet(endpoint, way, way.targets or address, incoming=True)
+
+    def _choose_packet(
+        self, endpoint: Endpoint, way: Way, address: Ranges, *, incoming: bool
+    ) -> Iterator[NatPath]:
+        """Yield the path of a way to or from an endpoint's address, unless the rules drop all its packets."""
+        number = self._forward_numbers.get(way.entity)
+        forward = self._forwards[number - 1] if number else None
         way = way._replace(services=way.services & (WHOLE if forward else _TESTED))
-        parties = (self._party, one.receiver.party) if incoming else (one.sender.party, self._party)
-        found = [
-            (into.addresses if incoming else out.addresses, passing)
-            for out, into, passing in passages(self._site, *parties, way)
-            if not out.bits & self._site.policy.dns_bits
-        ]
-        if not found:
+        services_by_peers = self._list_open_peers(endpoint, way, incoming=incoming)
+        if not services_by_peers:
             return
-        peer = choose_host(Ranges.union(peers for peers, _ in found), *self._preferred)
-        service = next(passing for peers, passing in found if peer in peers).choose(*_PREFERRED)
-        clients = Ranges.union(peers for peers, passing in found if service in passing)
+        peer = choose_host(Ranges.union(peers for peers, _ in services_by_peers), *self._preferred_peers)
+        open_services = next(allowed for peers, allowed in services_by_peers if peer in peers)
+        service = open_services.choose(*_PREFERRED)
+        clients = Ranges.union(peers for peers, allowed in services_by_peers if service in allowed)
+        outer_addresses = way.destinations if incoming else (way.seen or address)
+        source_rule = SOURCE_RULE if self._version == 4 else 0  # IPv6 is not translated.
         yield NatPath(
-            incoming,
-            one.end,
-            addresses,
-            self._router.name,
-            address_text(own.edges[0]),
-            address_text(peer),
-            traffic_of(service),
-            f"{forward.protocol} {forward.port}" if forward else "",
-            rule,
-            clients if forward and forward.affinity == "client" else NOTHING,
-            through_host=not addresses & self._public,
+            incoming=incoming,
+            end=endpoint.end,
+            addresses=outer_addresses,
+            router=self._router.name,
+            endpoint_address=address_text(address.edges[0]),
+            peer=address_text(peer),
+            traffic=_traffic_of(service),
+            service=f"{forward.protocol} {forward.port}" if forward else "",
+            rule=FORWARD_RULE + number if number else self._floating_rules.get(outer_addresses, source_rule),
+            clients=clients if forward and forward.affinity == "client" else NOTHING,
+            through_host=not outer_addresses & self._public,
         )
 
+    def _list_open_peers(
+        self, endpoint: Endpoint, way: Way, *, incoming: bool
+    ) -> list[tuple[Ranges, Ranges]]:
+        """Return sets of outside addresses, each with the services that the rules allow without a lookup."""
+        sender, receiver = (self._party, endpoint.party) if incoming else (endpoint.party, self._party)
+        parts = [passage.way for passage in passages(sender, receiver, way) if not passage.needs_lookup]
+        if incoming:
+            return [(part.seen or part.sources, part.services) for part in parts]
+        return [(part.destinations, part.services) for part in parts]
 
-def find_failed_check(way: NatPath, topology: Topology, faults: Sequence[HealthView]) -> HealthView | None:
+
+def find_failed_check(path: NatPath, topology: Topology, faults: Sequence[HealthView]) -> HealthView | None:
     """Return the fault if the path leads through a port forward to a target that fails its health check."""
-    address = str(IPv4Address(inner_address(topology, way.end) or 0))
+    address = str(IPv4Address(inner_address(topology, path.end) or 0))
     for fault in faults:
         for blockage in fault.blocks:
-            is_same_forward = (blockage.nat_router, FORWARD_RULE + blockage.forward) == (way.router, way.rule)
+            is_same_forward = (blockage.nat_router, FORWARD_RULE + blockage.forward) == (
+                path.router,
+                path.rule,
+            )
             if is_same_forward and blockage.target.partition(":")[0] == address:
                 return fault
     return None
 
 
-def outside_view(stored: Stored, way: NatPath) -> OutsideView:
+def outside_view(stored: Stored, path: NatPath) -> OutsideView:
     """Describe an endpoint's inbound or outbound NAT access for an API response."""
     return OutsideView(
-        incoming=way.incoming,
-        endpoint=way.end,
-        address=way.address,
-        service=way.service,
-        through_host=way.through_host,
-        line=stored.source(Section.ROUTERS.id(way.router), way.rule),
+        incoming=path.incoming,
+        endpoint=path.end,
+        address=path.address,
+        service=path.service,
+        through_host=path.through_host,
+        line=stored.source(Section.ROUTERS.id(path.router), path.rule),
     )

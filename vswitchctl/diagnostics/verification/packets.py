@@ -108,7 +108,7 @@ def _build_packet(
 def outgoing_packet(way: NatPath, source: Sender) -> SentPacket:
     """Build a test packet from an endpoint to the outside."""
     return _build_packet(
-        way.traffic, source.mac, source.topology.gateway_mac(source.network), way.own, way.peer
+        way.traffic, source.mac, source.topology.gateway_mac(source.network), way.endpoint_address, way.peer
     )
 
 

@@ -8,22 +8,22 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import (
-    EVERY_ADDRESS,
     ROUTABLE,
     VERSIONS,
     subnets,
 )
 from vswitchctl.diagnostics.verification.assertions.boxes import Box
 from vswitchctl.diagnostics.verification.assertions.connections import (
-    End,
-    connections,
+    Checkpoint,
+    Course,
+    Drop,
     find_drops,
     is_linked,
-    remotes,
-    usable_parts,
+    usable_courses,
 )
 from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
-from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.parties import Party
+from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import (
     DHCP_REPLIES,
@@ -47,7 +47,7 @@ _DHCP_REQUESTS: Final = services("udp", [67], 4) | services("udp", [547], 6)
 
 
 class Endpoint(NamedTuple):
-    """A declared interface, with its roles as the sender and as the receiver of a first packet."""
+    """A declared interface, which is the only member of its party."""
 
     end: str
     node: str
@@ -57,8 +57,7 @@ class Endpoint(NamedTuple):
     station: Station
     primary: Ranges
     link_local: Ranges
-    sender: End
-    receiver: End
+    party: Party
 
 
 class Prediction(NamedTuple):
@@ -80,24 +79,28 @@ def _services_of(kind: Traffic) -> tuple[Ranges, Ranges]:
     return pings or sample, pings or sample
 
 
-class _Course:
-    """A way between two chosen addresses. `failure` says why links and routes do not carry it."""
+def _without_forged_mac(checkpoint: Checkpoint, appearances: Sequence[Remote]) -> Checkpoint:
+    """Let the rules know the other party by its first identity, which it has with its own MAC address."""
+    own_identity = appearances[0].identities[0]
+    return checkpoint._replace(remote=checkpoint.remote._replace(identities=(own_identity,)))
 
-    def __init__(
-        self, site: Site, a: Endpoint, b: Endpoint, way: Way, failure: Verdict | None = None
-    ) -> None:
+
+def _dropped(drop: Drop, *, at_source: bool) -> Verdict:
+    verdict = Verdict(False, Why.NO_RULE, back=drop.is_reply, at_source=at_source)
+    return verdict.by_rule(drop.entry) if drop.entry else verdict
+
+
+class _Attempt:
+    """A course between two chosen addresses. `failure` says why links and routes do not carry it."""
+
+    def __init__(self, course: Course, failure: Verdict | None = None) -> None:
+        way, at_sender, at_receiver = course
         self.way = way
-        self._site = site
         self._failure = failure
-        self._a = self._identified(a.sender, way.sources, is_sender=True)
-        self._b = self._identified(b.receiver, way.destinations, is_sender=False)
-        self._source, self._destination = remotes(self._a, self._b, way)
-        self._passing = Ranges.union(box.services for box in connections(site, self._a, self._b, way))
-
-    def _identified(self, end: End, addresses: Ranges, *, is_sender: bool) -> End:
-        """Return the end as the rules know it if it uses these addresses and forges no MAC address."""
-        found = self._site.as_remote(end.party, addresses, is_sender=is_sender, on_link=not self.way.entity)
-        return end._replace(party=end.party._replace(identity=found[0].identities[0]))
+        self._at_sender = _without_forged_mac(at_sender, as_destinations(at_receiver.party, way))
+        self._at_receiver = _without_forged_mac(at_receiver, as_sources(at_sender.party, way))
+        boxes = Course(way, self._at_sender, self._at_receiver).connections()
+        self._passing = Ranges.union(box.services for box in boxes)
 
     def predict(self, kind: Traffic) -> Prediction | None:
         sample, whole_class = _services_of(kind)
@@ -114,26 +117,24 @@ class _Course:
 
     def _judge(self, sent: Ranges, *, needs_reply: bool) -> Verdict:
         received = self.way.after_nat(sent)
-        if received & DHCP_REPLIES and not self._a.party.terminal.port.serves_dhcp:
+        if received & DHCP_REPLIES and not self._at_sender.party.port.serves_dhcp:
             return Verdict(False, Why.SECURITY, at_source=True)
-        if received & _DHCP_REQUESTS and not self._b.party.terminal.port.serves_dhcp:
+        if received & _DHCP_REQUESTS and not self._at_receiver.party.port.serves_dhcp:
             return Verdict(False, Why.SECURITY, back=True)
-        sides = ((self._b, self._source, received), (self._a, self._destination, sent))
         if not sent & self._passing:
-            drops = []
-            for end, remote, some in sides:
-                drops += [
-                    (drop, end is self._a) for drop in find_drops(end, remote, some, self._site.replies)
-                ]
+            at_sender = [_dropped(drop, at_source=True) for drop in find_drops(self._at_sender, sent)]
+            at_receiver = [
+                _dropped(drop, at_source=False) for drop in find_drops(self._at_receiver, received)
+            ]
             # The packet meets the sender's rules first, and the reply meets them last.
-            drops.sort(key=lambda found: (found[0].is_reply, found[0].is_reply == found[1]))
-            for (_, entry, is_reply), at_source in drops:
-                if needs_reply or not is_reply:
-                    verdict = Verdict(False, Why.NO_RULE, back=is_reply, at_source=at_source)
-                    return verdict.by_rule(entry) if entry else verdict
-        for end, remote, some in sides:
-            rules = end.party.filter
-            entry = rules.deciding_entry(rules.split(remote)[0].variants[0], some)
+            verdicts = [verdict for verdict in at_sender + at_receiver if not verdict.back]
+            if needs_reply:
+                verdicts += [verdict for verdict in at_receiver + at_sender if verdict.back]
+            if verdicts:
+                return verdicts[0]
+        for checkpoint, some in ((self._at_receiver, received), (self._at_sender, sent)):
+            bits = checkpoint.rules.split(checkpoint.remote)[0].variants[0]
+            entry = checkpoint.rules.deciding_entry(bits, some)
             if entry:
                 return Verdict(True, Why.REACHES).by_rule(entry)
         return Verdict(True, Why.REACHES)
@@ -142,31 +143,31 @@ class _Course:
 class Pair:
     """The predictions from one endpoint to another."""
 
-    def __init__(self, site: Site, a: Endpoint, b: Endpoint) -> None:
-        self._site = site
+    def __init__(self, a: Endpoint, b: Endpoint) -> None:
+        self._site = a.party.site
         self._a = a
         self._b = b
         self._apart = Verdict(False, Why.NETWORK if a.tenant == b.tenant else Why.TENANT)
-        self._courses: dict[tuple[Addressing, int], list[_Course]] = {}
+        self._attempts: dict[tuple[Addressing, int], list[_Attempt]] = {}
 
     @cached_property
     def ways(self) -> Sequence[Way]:
         ways = self._site.ways
         if not ways.may_connect(self._a.network, self._b.network):
             return ()
-        return list(ways.between(self._a.sender.party.terminal, self._b.receiver.party.terminal))
+        return list(ways.between(self._a.party.terminal, self._b.party.terminal))
 
-    def is_linked(self, way: Way) -> bool:
-        return is_linked(self._site, self._a.sender, self._b.receiver, way)
+    def _is_linked(self, way: Way) -> bool:
+        return is_linked(self._a.party, self._b.party, way)
 
     def predict(self, kind: Traffic) -> Prediction:
         """Prefer a packet that arrives, and then a packet that may arrive."""
         if not kind.version:
             return Prediction(self._judge_frame())
         key = kind.way, kind.version
-        if key not in self._courses:
-            self._courses[key] = list(self._list_courses(*key)) if self.ways else []
-        found = list(filter(None, (course.predict(kind) for course in self._courses[key])))
+        if key not in self._attempts:
+            self._attempts[key] = list(self._list_attempts(*key)) if self.ways else []
+        found = list(filter(None, (attempt.predict(kind) for attempt in self._attempts[key])))
         if found:
             best = max(found, key=lambda one: (one.verdict.reaches, one.verdict.why is Why.UNDECIDED))
             if best.verdict.reaches and best.way and not kind.way and self._replies_by_next_hop(best.way):
@@ -187,21 +188,21 @@ class Pair:
         """Check whether a router leaves its IPv6 replies to a neighbour to an outside next hop."""
         if not way.entity or way.seen or way.is_relayed or way.networks != (self._a.network,):
             return False
-        replies = self._site.ways.inside(self._b.sender.party.terminal, self._a.sender.party.terminal)
+        replies = self._site.ways.inside(self._b.party.terminal, self._a.party.terminal)
         return not any(reply.destinations & way.sources for reply in replies)
 
     def _judge_frame(self) -> Verdict:
         if self._a.network != self._b.network:
             return self._apart
-        if not self.is_linked(Way(NOTHING, NOTHING, NOTHING, networks=(self._a.network,))):
+        if not self._is_linked(Way(NOTHING, NOTHING, NOTHING, networks=(self._a.network,))):
             return Verdict(False, Why.CUT)
-        if self._a.sender.party.filter.entries:
+        if self._a.party.outbound.entries:
             return Verdict(False, Why.NO_RULE, at_source=True)
-        if self._b.receiver.party.filter.entries:
+        if self._b.party.inbound.entries:
             return Verdict(False, Why.NO_RULE)
         return Verdict(True, Why.REACHES)
 
-    def _list_courses(self, addressing: Addressing, version: int) -> Iterator[_Course]:
+    def _list_attempts(self, addressing: Addressing, version: int) -> Iterator[_Attempt]:
         a = self._a
         b = self._b
         for way in self.ways:
@@ -212,28 +213,26 @@ class Pair:
             elif not way.is_certain or way.is_relayed or way.seen or (way.entity and a.network == b.network):
                 continue
             elif addressing is Addressing.OTHER_ADDRESS:
-                yield from self._with_other_addresses(way) if self.is_linked(way) else ()
+                yield from self._with_other_addresses(way) if self._is_linked(way) else ()
             elif not way.entity:
                 local = way._replace(sources=a.link_local, destinations=b.link_local)
-                failure = None if self.is_linked(way) else Verdict(False, Why.CUT)
-                yield _Course(self._site, a, b, local, failure)
+                failure = None if self._is_linked(way) else Verdict(False, Why.CUT)
+                yield _Attempt(Course.of(a.party, b.party, local), failure)
 
-    def _from_primary(self, way: Way) -> Iterator[_Course]:
+    def _from_primary(self, way: Way) -> Iterator[_Attempt]:
         a = self._a
         b = self._b
         box = Box(a.primary, b.station.addresses if way.targets else b.primary, way.after_nat(way.services))
-        destinations = way.destinations & (EVERY_ADDRESS if way.targets else box.targets)
-        way = way._replace(sources=way.sources & box.sources, destinations=destinations)
-        if not way.sources or not destinations or (way.targets and not way.targets & box.targets):
+        way = way.narrowed(box.sources, box.targets)
+        if way.is_empty:
             return
-        usable = list(usable_parts(self._site, a.sender, b.receiver, way, box))
-        for part in usable:
-            yield _Course(self._site, a, b, part)
+        usable = list(usable_courses(a.party, b.party, way, box))
+        yield from map(_Attempt, usable)
         if not usable and way.is_certain:
-            yield _Course(self._site, a, b, way, self._explain(way, exists=True))
+            yield _Attempt(Course.of(a.party, b.party, way), self._explain(way, exists=True))
 
-    def _with_other_addresses(self, way: Way) -> Iterator[_Course]:
-        """Yield a course for each further source and destination that the rules tell apart."""
+    def _with_other_addresses(self, way: Way) -> Iterator[_Attempt]:
+        """Yield an attempt for each further source and destination that the rules tell apart."""
         a = self._a
         b = self._b
         # The verdict on an address that a joining VM could get depends on the VMs that exist.
@@ -244,18 +243,16 @@ class Pair:
             (sources - a.primary, targets),
             (sources & a.primary, targets - b.primary),
         ):
-            chosen = _choose_addresses(b.receiver.party.filter, senders, a.station.addresses)
-            for source, target in product(
-                chosen, _choose_addresses(a.sender.party.filter, receivers, targets)
-            ):
-                yield _Course(self._site, a, b, way._replace(sources=source, destinations=target))
+            chosen = _choose_addresses(b.party.inbound, senders, a.station.addresses)
+            for source, target in product(chosen, _choose_addresses(a.party.outbound, receivers, targets)):
+                yield _Attempt(Course.of(a.party, b.party, way.narrowed(source, target)))
 
     def _explain(self, way: Way, *, exists: bool) -> Verdict:
         """Name the link or the route that the packet or its reply lacks."""
         why = self._check_route(self._a, way.destinations)
         if why:
             return Verdict(False, why, at_source=True)
-        if exists and not self.is_linked(way):
+        if exists and not self._is_linked(way):
             return Verdict(False, Why.CUT)
         why = self._check_route(self._b, way.seen or way.sources) if exists else None
         if why:
@@ -268,7 +265,7 @@ class Pair:
         return Verdict(False, Why.ROUTER, Section.ROUTERS.id(names[-1 if is_reply else 0]), back=is_reply)
 
     def _check_route(self, endpoint: Endpoint, addresses: Ranges) -> Why | None:
-        routes = endpoint.sender.routes
+        routes = endpoint.party.routes
         is_local = self._a.network == self._b.network or addresses & self._site.ways.nat_addresses(
             endpoint.network
         )

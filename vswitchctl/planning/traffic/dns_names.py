@@ -34,7 +34,7 @@ def list_name_differences(groups: Iterable[Group]) -> Iterator[NameDifference]:
 def _list_names(group: Group) -> set[str]:
     names = set[str]()
     for role in group.roles:
-        for acl in role.stations[0].acls:
+        for acl in role.members[0].acls:
             names.update(names_by_acl(role.site.topology).get(acl, ()))
     return names
 
@@ -44,6 +44,6 @@ def _find_allowed(role: Role | None, name: str) -> tuple[Ranges, Ranges]:
     if role is None:
         return NOTHING, NOTHING
     role.site.work.spend()
-    rules = role.sender.party.filter
+    rules = role.outbound
     allowed = rules.verdicts(role.site.policy.name_bits(name)).allowed & FILTERED
     return allowed, allowed - rules.verdicts(0).allowed

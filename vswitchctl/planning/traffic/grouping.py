@@ -101,8 +101,7 @@ class _Version:
     def make_role(self, names: list[str]) -> Role | None:
         if names[0] not in self.stations:
             return None
-        placed = [self.stations[name] for name in names]
-        return Role(self._site, [one.station for one in placed], [one.attachment for one in placed])
+        return Role(self._site, [self.stations[name].station for name in names])
 
     def sign(self, name: str) -> _Signature:
         if name not in self.stations:

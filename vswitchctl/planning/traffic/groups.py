@@ -7,8 +7,8 @@ its own place. The numbers of the stations begin behind the last IPv6 address.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from functools import cached_property
 from typing import Final
@@ -20,9 +20,8 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     ROUTABLE,
     single_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.attachments import DETACHED, Attachment
-from vswitchctl.diagnostics.verification.assertions.connections import End
-from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.attachments import Attachment, find_attachment
+from vswitchctl.diagnostics.verification.assertions.parties import Party
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.services import FILTERED
 from vswitchctl.diagnostics.verification.assertions.stations import Station
@@ -44,70 +43,47 @@ class AddressKind(IntEnum):
 Places = list[tuple[AddressKind, Ranges]]
 
 
-class Role:
-    """The stations of a group in one version of the topology.
-
-    An attachment is None if the file does not determine the station's links and routes.
-    """
-
-    def __init__(
-        self, site: Site, stations: Sequence[Station], attachments: Sequence[Attachment | None]
-    ) -> None:
-        self.site = site
-        self.stations = stations
-        self.port = stations[0].port
-        self._attachments = attachments
-        self.is_attached = attachments[0] is not None
+class Role(Party):
+    """The stations of a group in one version of the topology."""
 
     @cached_property
-    def sender(self) -> End:
-        party = self.site.party_of(self.stations, "out", EVERY_ADDRESS)
-        routes = (self._attachments[0] or DETACHED).routes
-        return End(party, routes, self.site.policy.filter(self.stations[0].acls, "in"))
-
-    @cached_property
-    def receiver(self) -> End:
-        party, routes, inbound = self.sender
-        return End(party._replace(filter=inbound), routes, party.filter)
+    def is_attached(self) -> bool:
+        """Check whether the file determines the links and routes of the stations."""
+        return find_attachment(self.members[0], self.site.attachments) is not None
 
     @cached_property
     def possible_sources(self) -> Ranges:
-        return self.site.ways.possible_sources(self.sender.party.terminal)
+        return self.site.ways.possible_sources(self.terminal)
 
     @cached_property
     def admitted_sources(self) -> Ranges:
-        return self.receiver.party.filter.possible_peers(FILTERED)
+        return self.inbound.possible_peers(FILTERED)
 
     @cached_property
     def primary(self) -> Ranges:
         """Return the primary addresses. The outside and a future VM can have any of their addresses."""
         if self.port.is_uplink:
             return ROUTABLE
-        return Ranges.union({self.primary_of(index) for index in range(len(self.stations))})
-
-    def only(self, index: int) -> Role:
-        """Return the role of one station, whose ACLs may have other names than the equal ones of the rest."""
-        return Role(self.site, [self.stations[index]], [self._attachments[index]])
+        return Ranges.union({self.primary_of(index) for index in range(len(self.members))})
 
     def primary_of(self, index: int) -> Ranges:
-        return primary_addresses(self.stations[index], self._attachments[index])
+        station = self.members[index]
+        return primary_addresses(station, find_attachment(station, self.site.attachments))
 
     def numbers_of(self, addresses: Ranges) -> Ranges:
         """Return the places of the endpoints that have one of these primary addresses."""
         numbers = []
-        for start, stop in addresses.pairs():
-            for address in range(start, stop):
-                numbers += self._numbers[address]
+        for address in addresses.numbers():
+            numbers += self._numbers[address]
         self.site.work.spend(len(numbers) // 16)
         return Ranges.of((number, number + 1) for number in numbers)
 
     @cached_property
     def _numbers(self) -> Mapping[int, list[int]]:
         numbers = defaultdict[int, list[int]](list)
-        for index in range(len(self.stations)):
-            for start, stop in self.primary_of(index).pairs():
-                for address in range(start, stop):
-                    numbers[address].append(FIRST_STATION + index)
+        for index in range(len(self.members)):
+            for address in self.primary_of(index).numbers():
+                numbers[address].append(FIRST_STATION + index)
         return numbers
 
 
@@ -131,7 +107,7 @@ class Group:
         self.may_send_otherwise = may_send_otherwise
         self.may_receive_otherwise = may_receive_otherwise
         self.roles = [role for role in (before, after) if role is not None]
-        self.stations = self.roles[-1].stations
+        self.stations = self.roles[-1].members
         self.port = self.roles[-1].port
         self.is_future = self.stations[0].is_stand_in
         self.is_endpoint = not self.is_future and not self.port.is_uplink
@@ -183,9 +159,3 @@ class Group:
     def list_stations(self, numbers: Ranges) -> Iterator[Station]:
         for start, stop in numbers.pairs():
             yield from self.stations[start - FIRST_STATION : stop - FIRST_STATION]
-
-
-def count_pairs(senders: Sequence[Station], receivers: Sequence[Station]) -> int:
-    """Count the pairs whose traffic passes a switch, because they are on different nodes."""
-    by_node = Counter(station.node for station in receivers if station.node)
-    return len(senders) * len(receivers) - sum(by_node[station.node] for station in senders)

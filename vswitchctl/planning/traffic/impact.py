@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS
+from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, range_text
 from vswitchctl.diagnostics.verification.assertions.outcome import Cause
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION
@@ -20,7 +20,7 @@ from vswitchctl.planning.traffic.lines import Line
 from vswitchctl.planning.traffic.reach import find_path, list_ways
 from vswitchctl.planning.traffic.reasons import explain
 from vswitchctl.planning.traffic.summary import TrafficSummary
-from vswitchctl.planning.traffic.words import describe_range, describe_services, list_services, with_way
+from vswitchctl.planning.traffic.words import describe_services, list_services, with_way
 
 MAX_LINES: Final = 20
 
@@ -98,14 +98,14 @@ def _index_ways(a: Role, b: Role) -> Mapping[Ranges, list[Way]]:
 def _describe_outside(found: Difference, inner: Role, way: Way, stored: Stored) -> Iterator[OutsideView]:
     incoming = found.sender.group.port.is_uplink
     is_forward = bool(way.targets) and way.services != OF_VERSION[4]
-    numbers = found.box.targets if incoming else found.box.sources
-    for start, stop in numbers.pairs():
-        for index in range(start - FIRST_STATION, stop - FIRST_STATION):
-            yield OutsideView(
-                incoming=incoming,
-                endpoint=inner.stations[index].name,
-                address=describe_range(found.path.nat_address or inner.primary_of(index) & VERSIONS[6]),
-                service=describe_services(found.box.services, [4]) if is_forward else "",
-                through_host=found.path.through_host,
-                line=Cause("", way.entity).line(stored.sources),
-            )
+    places = found.box.targets if incoming else found.box.sources
+    for number in places.numbers():
+        index = number - FIRST_STATION
+        yield OutsideView(
+            incoming=incoming,
+            endpoint=inner.members[index].name,
+            address=range_text(found.path.nat_address or inner.primary_of(index) & VERSIONS[6]),
+            service=describe_services(found.box.services, [4]) if is_forward else "",
+            through_host=found.path.through_host,
+            line=Cause("", way.entity).line(stored.sources),
+        )

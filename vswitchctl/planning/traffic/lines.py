@@ -10,18 +10,19 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     EVERY_ADDRESS,
     ROUTABLE,
     VERSIONS,
+    range_text,
     subnets,
 )
 from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.parties import find_pair
+from vswitchctl.diagnostics.verification.assertions.parties import count_pairs, find_pair
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
 from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference
-from vswitchctl.planning.traffic.groups import AddressKind, Group, count_pairs
+from vswitchctl.planning.traffic.groups import AddressKind, Group
 from vswitchctl.planning.traffic.reach import Path, Side
-from vswitchctl.planning.traffic.words import describe_addresses, describe_range, describe_services, with_way
+from vswitchctl.planning.traffic.words import describe_addresses, describe_services, with_way
 from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
@@ -177,7 +178,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         to=_name(receiver, pair[1]),
         pairs=count_pairs(senders, receivers),
         networks=(_network(sender, example.box.sources), _network(receiver, example.box.targets)),
-        nat_address="" if path.through_host else describe_range(path.nat_address),
+        nat_address="" if path.through_host else range_text(path.nat_address),
         through_host=path.through_host,
         source_addresses=subject.senders.addresses,
         to_addresses=subject.receivers.addresses,

@@ -8,7 +8,7 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.connections import connections, is_linked, usable_parts
+from vswitchctl.diagnostics.verification.assertions.connections import is_linked, usable_courses
 from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
 from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
@@ -59,9 +59,9 @@ def list_ways(a: Role, b: Role) -> Iterator[Way]:
     """Yield the ways between two roles. The outside needs no relay, because it is behind every uplink."""
     ways = a.site.ways
     find = ways.inside if a.port.is_uplink or b.port.is_uplink else ways.between
-    has_known_links = all(role.is_attached and not role.stations[0].is_stand_in for role in (a, b))
-    for way in find(a.sender.party.terminal, b.receiver.party.terminal):
-        if way.entity or not has_known_links or is_linked(a.site, a.sender, b.receiver, way):
+    has_known_links = all(role.is_attached and not role.members[0].is_stand_in for role in (a, b))
+    for way in find(a.terminal, b.terminal):
+        if way.entity or not has_known_links or is_linked(a, b, way):
             yield way
 
 
@@ -129,16 +129,17 @@ def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
 
 def _list_connections(a: Role, b: Role, way: Way) -> Iterator[Box]:
     wanted = Box(a.primary, b.primary, way.after_nat(way.services))
-    for part in usable_parts(a.site, a.sender, b.receiver, way, wanted):
-        yield from connections(a.site, a.sender, b.receiver, part)
+    for course in usable_courses(a, b, way, wanted):
+        yield from course.connections()
 
 
 def _list_possible(a: Role, b: Role, way: Way) -> Iterator[Box]:
-    for out, into, services in passages(a.site, a.sender.party, b.receiver.party, way):
-        if not out.bits & a.site.policy.dns_bits:  # `dns_names` compares what a lookup opens.
-            yield Box(way.sources if way.seen else into.addresses, way.targets or out.addresses, services)
+    for passage in passages(a, b, way):
+        if not passage.needs_lookup:  # `dns_names` compares what a lookup opens.
+            part = passage.way
+            yield Box(part.sources, part.targets or part.destinations, part.services)
 
 
 def _passes_frames(a: Role, b: Role) -> bool:
-    has_rules = a.sender.party.filter.entries or b.receiver.party.filter.entries
+    has_rules = a.outbound.entries or b.inbound.entries
     return a.is_attached and b.is_attached and not has_rules

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.diagnostics.verification.assertions.connections import denial, denials
+from vswitchctl.diagnostics.verification.assertions.connections import Course, Drop, find_drops
 from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
 from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources, passages
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.diagnostics.verification.assertions.ways import Way
@@ -34,7 +34,8 @@ def explain(line: Line, *, after: bool) -> Cause:
             return Cause(f"network '{group.port.network}' has no uplink")
         if role is None:
             return Cause(f"{station.name} does not exist")
-        roles.append(role.only(group.stations.index(station)))
+        # The station's ACLs may have other names than the equal ones of the rest of its group.
+        roles.append(Role(role.site, [role.members[group.stations.index(station)]]))
     passes = found.gained == after
     if isinstance(found, NameDifference):
         return _explain_name(found, roles[0], passes=passes)
@@ -54,11 +55,11 @@ def _explain_packet(found: Difference, pair: tuple[Station, ...], a: Role, b: Ro
 
 
 def _explain_name(found: NameDifference, role: Role, *, passes: bool) -> Cause:
-    rules = role.sender.party.filter
+    rules = role.outbound
     bits = role.site.policy.name_bits(found.name)
     service = Ranges.one(choose_service(found.services))
     if not passes:
-        return denial(rules, bits, service, role.stations[0], "the packet")
+        return Drop.of(rules, bits, service).describe(role.members[0])
     entry = rules.deciding_entry(bits, service)
     return _UNFILTERED if entry is None else rule_cause(entry)
 
@@ -74,12 +75,8 @@ def _list_example_ways(found: Difference, a: Role, b: Role) -> Iterator[Way]:
         inside_port = found.path.inside_port or Packet.of(service).port
         if path.nat_address != found.path.nat_address or path.inside_port not in (0, inside_port):
             continue
-        way = whole._replace(sources=whole.sources & source, services=whole.services & Ranges.one(service))
-        if whole.targets:
-            way = way._replace(targets=whole.targets & target)
-        else:
-            way = way._replace(destinations=whole.destinations & target)
-        if way.sources and way.services and way.destinations and way.targets != NOTHING:
+        way = whole.narrowed(source, target)._replace(services=whole.services & Ranges.one(service))
+        if not way.is_empty:
             yield way
 
 
@@ -92,18 +89,18 @@ def _find_address(role: Role, places: Ranges) -> Ranges:
 
 
 def _list_permissions(ways: list[Way], a: Role, b: Role) -> Iterator[Cause]:
-    sender = a.sender.party
-    receiver = b.receiver.party
     for way in ways:
-        for out, into, services in passages(a.site, sender, receiver, way):
-            inbound = receiver.filter.deciding_entry(into.bits, way.after_nat(services))
-            entry = inbound or sender.filter.deciding_entry(out.bits, services)
-            yield _UNFILTERED if entry is None else rule_cause(entry)
+        for passage in passages(a, b, way):
+            rules = passage.find_rules(passage.way.services)
+            yield rule_cause(rules[0]) if rules else _UNFILTERED
 
 
 def _list_denials(ways: list[Way], pair: tuple[Station, ...], a: Role, b: Role) -> Iterator[Cause]:
     for way in ways:
-        for remote in as_destinations(a.site, b.receiver.party, way):
-            yield from denials(a.sender, pair[0], remote, way.services)
-        for remote in as_sources(a.site, a.sender.party, way):
-            yield from denials(b.receiver, pair[1], remote, way.after_nat(way.services))
+        _, at_sender, at_receiver = Course.of(a, b, way)
+        for remote in as_destinations(b, way):
+            for drop in find_drops(at_sender._replace(remote=remote), way.services):
+                yield drop.describe(pair[0])
+        for remote in as_sources(a, way):
+            for drop in find_drops(at_receiver._replace(remote=remote), way.after_nat(way.services)):
+                yield drop.describe(pair[1])

@@ -102,13 +102,6 @@ def _span(first: object, last: object) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def describe_range(addresses: Ranges) -> str:
-    """Return a NAT address, or the first and the last address of a pool."""
-    if not addresses:
-        return ""
-    return _span(address_text(addresses.edges[0]), address_text(addresses.edges[-1] - 1))
-
-
 def describe_addresses(some: Ranges, usable: Ranges) -> str:
     """Return the prefixes of some addresses, or '' if they are all `usable` ones of their IP versions.
 

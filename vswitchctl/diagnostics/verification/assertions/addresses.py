@@ -28,6 +28,15 @@ def address_text(number: int) -> str:
     return str(IPv6Address(number - _FIRST[6]) if version_of(number) == 6 else IPv4Address(number))
 
 
+def range_text(addresses: Ranges) -> str:
+    """Return a NAT address, or the first and the last address of a pool."""
+    if not addresses:
+        return ""
+    first = address_text(addresses.edges[0])
+    last = address_text(addresses.edges[-1] - 1)
+    return first if first == last else f"{first}-{last}"
+
+
 def parse_address(text: str) -> int:
     """Return the number of an address. A prefix length is ignored."""
     return number_of(*parse_ip_address(strip_prefix_length(text)))

@@ -6,20 +6,14 @@ box, and whatever remains uncovered breaks the assertion.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import chain, product
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.diagnostics.verification.assertions.attachments import attachment_of, list_attachments
+from vswitchctl.diagnostics.verification.assertions.attachments import attachment_of
 from vswitchctl.diagnostics.verification.assertions.boxes import Box, subtract
-from vswitchctl.diagnostics.verification.assertions.connections import (
-    End,
-    connections,
-    denials,
-    remotes,
-    usable_parts,
-)
+from vswitchctl.diagnostics.verification.assertions.connections import Course, find_drops, usable_courses
 from vswitchctl.diagnostics.verification.assertions.outcome import (
     HOLDS,
     NO_PAIR,
@@ -37,7 +31,7 @@ from vswitchctl.diagnostics.verification.assertions.outside import (
     may_be_behind_exit_host,
     undeclared_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.parties import Site, find_pair
+from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import (
     EVERYDAY,
@@ -46,7 +40,6 @@ from vswitchctl.diagnostics.verification.assertions.services import (
     choose_service,
 )
 from vswitchctl.diagnostics.verification.assertions.stations import Label, Station
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.model.document.assertions import Assertion, Selector
 from vswitchctl.model.entity_id import Section
 
@@ -58,10 +51,10 @@ _UNKNOWN_ROUTE = Outcome(
 
 
 class _Side(NamedTuple):
-    """The selected addresses of one party, or of the outside, which may use any of its ends."""
+    """The selected addresses of one party, or of the outside, which may use any of its parties."""
 
     addresses: Ranges
-    ends: Sequence[End]
+    parties: Sequence[Party]
     is_internet: bool = False
 
 
@@ -101,22 +94,23 @@ def _up_to_controller(station: Station) -> Outcome:
 
 def _may_be_closed(site: Site, senders: Sequence[_Side], outer: _Side) -> bool:
     """Check whether the packets may have to pass an exit host that does not forward to their destinations."""
-    ends = chain.from_iterable(sender.ends for sender in senders)
-    uses_exit = any(site.ways.has_exit_host(end.party.terminal.port.network) for end in ends)
+    parties = chain.from_iterable(sender.parties for sender in senders)
+    uses_exit = any(site.ways.has_exit_host(party.port.network) for party in parties)
     return uses_exit and may_be_behind_exit_host(site.topology, outer.addresses)
 
 
 def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
     """Return the selected endpoints with their selected addresses, and the selected part of the outside."""
     labels, addresses = site.resolve(selector)
-    known = list_attachments(site.topology)
     named = []
     for label in labels:
         if label != OUTSIDE:
             named += _named(site, label)
     if addresses == EVERY_ADDRESS:
         named = [station for station in site.stations if _is_endpoint(station)]
-    stations = {one: attachment_of(one, known).primary if one.addresses else NOTHING for one in named}
+    stations = {
+        one: attachment_of(one, site.attachments).primary if one.addresses else NOTHING for one in named
+    }
     if addresses and addresses != EVERY_ADDRESS:
         site.work.spend(len(site.stations) // 8)
         for station in site.stations:
@@ -125,11 +119,8 @@ def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Sid
                 stations[station] = stations.get(station, NOTHING) | own
     is_internet = OUTSIDE in labels or addresses == EVERY_ADDRESS
     outer = internet(site.topology) if is_internet else addresses & undeclared_addresses(site.topology)
-    ends = [
-        End(party, attachment_of(party.members[0], known).routes, party.filter)
-        for party in site.merge(site.uplinks if outer else (), "in", EVERY_ADDRESS)
-    ]
-    return stations, _Side(outer, ends, is_internet) if ends else None
+    uplinks = list(site.merge(site.uplinks if outer else (), "in"))
+    return stations, _Side(outer, uplinks, is_internet) if uplinks else None
 
 
 def _is_endpoint(station: Station) -> bool:
@@ -147,7 +138,6 @@ def _named(site: Site, label: Label) -> list[Station]:
 def _sides(
     site: Site, stations: dict[Station, Ranges], outside: _Side | None, direction: str
 ) -> Iterator[_Side]:
-    known = list_attachments(site.topology)
     back = "in" if direction == "out" else "out"
 
     def distinguish(station: Station) -> Hashable:
@@ -155,28 +145,18 @@ def _sides(
         rules = site.policy.filter(station.acls, back)
         is_stateful = own.is_stateful and rules.is_stateful  # Conntrack then admits every reply.
         versions = tuple(bool(stations[station] & some) for some in VERSIONS.values())
-        return attachment_of(station, known).routes, versions, None if is_stateful else rules
+        return attachment_of(station, site.attachments).routes, versions, None if is_stateful else rules
 
-    for party in site.merge(stations, direction, EVERY_ADDRESS, distinguish):
-        first = party.members[0]
-        end = End(party, attachment_of(first, known).routes, site.policy.filter(first.acls, back))
-        yield _Side(Ranges.union({stations[member] for member in party.members}), [end])
+    for party in site.merge(stations, direction, distinguish=distinguish):
+        yield _Side(Ranges.union({stations[member] for member in party.members}), [party])
     if outside is not None:
         yield outside
 
 
 def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
-    members = (member for end in side.ends for member in end.party.members)
+    members = (member for party in side.parties for member in party.members)
     is_any = addresses == EVERY_ADDRESS
     return (one for one in members if is_any or one.port.is_uplink or one.addresses & addresses)
-
-
-def _is_certain(way: Way) -> bool:
-    return way.is_certain
-
-
-def _is_relayed(way: Way) -> bool:
-    return way.is_relayed
 
 
 def _failures(
@@ -195,7 +175,7 @@ def _failures(
     if sender.is_internet or receiver.is_internet:
         boxes = boxes[:1]
     for box in boxes:
-        working = _arriving(site, _usable_ways(site, sender, receiver, box))
+        working = _arriving(_list_courses(site, sender, receiver, box))
         for sources, targets, services in subtract([box], working, site.work):
             found = find_pair(_members(sender, sources), _members(receiver, targets))
             if found:
@@ -205,28 +185,31 @@ def _failures(
                 yield _failure(site, sender, receiver, found, one)
 
 
-def _usable_ways(
-    site: Site, sender: _Side, receiver: _Side, box: Box, accepts: Callable[[Way], bool] = _is_certain
-) -> Iterator[tuple[End, End, Way]]:
-    """Yield the accepted ways, narrowed to the packets of the box for which both ends have routes."""
-    translated = box._replace(services=box.services & EVERYDAY)
-    for a, b in product(sender.ends, receiver.ends):
-        for whole in filter(accepts, site.ways.between(a.party.terminal, b.party.terminal)):
-            for way in usable_parts(site, a, b, whole, translated if whole.seen or whole.targets else box):
-                yield a, b, way
+def _list_courses(
+    site: Site, senders: _Side, receivers: _Side, box: Box, *, relayed: bool = False
+) -> Iterator[Course]:
+    """Yield the courses for the packets of a box: the certain ones, or with `relayed` the relayed ones."""
+    translatable = box._replace(services=box.services & EVERYDAY)
+    for sender, receiver in product(senders.parties, receivers.parties):
+        for way in site.ways.between(sender.terminal, receiver.terminal):
+            is_wanted = way.is_relayed if relayed else way.is_certain
+            if is_wanted:
+                yield from usable_courses(
+                    sender, receiver, way, translatable if way.seen or way.targets else box
+                )
 
 
-def _arriving(site: Site, ways: Iterable[tuple[End, End, Way]]) -> Iterator[Box]:
-    for a, b, way in ways:
-        for box in connections(site, a, b, way):
-            yield box._replace(services=way.after_nat(box.services))
+def _arriving(courses: Iterable[Course]) -> Iterator[Box]:
+    for course in courses:
+        for box in course.connections():
+            yield box._replace(services=course.way.after_nat(box.services))
 
 
 def _failure(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
     """Explain why no certain way carries a connection."""
     if not any(station.port.is_uplink for station in pair):
-        relayed = _usable_ways(site, sender, receiver, box, _is_relayed)
-        if not subtract([box], _arriving(site, relayed), site.work):
+        relayed = _list_courses(site, sender, receiver, box, relayed=True)
+        if not subtract([box], _arriving(relayed), site.work):
             return _depends_on_outside(pair)
     return _broken(site, sender, receiver, pair, box)
 
@@ -248,22 +231,21 @@ def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Sta
         Section.NETWORKS.id(receiving.port.network),
     )
     remedy = "connect the two, or change the assertion"
-    usable = next(_usable_ways(site, sender, receiver, box), None)
-    if usable is not None:
-        a, b, way = usable
+    course = next(_list_courses(site, sender, receiver, box), None)
+    if course is not None:
+        way, at_sender, at_receiver = course
         if sending.port.is_uplink:
-            sending = a.party.members[0]
+            sending = at_sender.party.members[0]
         if receiving.port.is_uplink:
-            receiving = b.party.members[0]
+            receiving = at_receiver.party.members[0]
         sent = Ranges.one(way.services.edges[0])
         seen = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
         arrives_as = (seen, target, example.packet.port) if way.seen or way.targets else None
         destination = way.destinations.edges[0]
         packet = Packet.of(sent.edges[0])
         example = Example(sending, receiving, source, destination, packet, arrives_as, way.is_on_host)
-        as_source, as_destination = remotes(a, b, way)
-        causes = list(denials(a, sending, as_destination, sent))
-        causes += denials(b, receiving, as_source, box.services)
+        causes = [drop.describe(sending) for drop in find_drops(at_sender, sent)]
+        causes += [drop.describe(receiving) for drop in find_drops(at_receiver, box.services)]
         if causes:
             cause = causes[0]
         remedy = "allow the connection in the ACLs, or change the assertion" + stand_in_remedy(example)

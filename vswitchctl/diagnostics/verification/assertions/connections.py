@@ -7,16 +7,14 @@ from functools import reduce
 from operator import and_
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS
-from vswitchctl.diagnostics.verification.assertions.attachments import Routes, list_attachments
+from vswitchctl.diagnostics.verification.assertions.attachments import Routes
 from vswitchctl.diagnostics.verification.assertions.boxes import Box
 from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Remote
 from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
+from vswitchctl.diagnostics.verification.assertions.parties import Party
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import (
     ALL_ICMP,
-    EVERY_SERVICE,
     TCP,
     reply_services,
     whole_protocols,
@@ -26,22 +24,54 @@ from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.model.entity_id import Section
 
 
-class End(NamedTuple):
-    """One party with its routes. `reply_filter` has its rules for the other direction."""
+class Checkpoint(NamedTuple):
+    """The rules of one party for a first packet and its reply. `remote` is how they see the other party."""
 
     party: Party
-    routes: Routes
-    reply_filter: Filter
+    rules: Filter
+    reply_rules: Filter
+    remote: Remote
 
 
-def is_linked(site: Site, a: End, b: End, way: Way) -> bool:
-    """Check whether links connect the two ends with each other, or with the uplinks of a relayed way."""
+class Course(NamedTuple):
+    """A way between two parties, with the rules that its packets and their replies must pass."""
+
+    way: Way
+    at_sender: Checkpoint
+    at_receiver: Checkpoint
+
+    @classmethod
+    def of(cls, sender: Party, receiver: Party, way: Way) -> Course:
+        source = Remote(way.sources, (sender.identity,), sender.port.network)
+        destination = Remote(way.destinations, (receiver.identity,), receiver.port.network)
+        # NAT hides who is behind an address.
+        if way.seen:
+            source = Remote(way.seen)
+        if way.targets:
+            destination = Remote(way.destinations)
+        at_sender = Checkpoint(sender, sender.outbound, sender.inbound, destination)
+        at_receiver = Checkpoint(receiver, receiver.inbound, receiver.outbound, source)
+        return cls(way, at_sender, at_receiver)
+
+    def connections(self) -> Iterator[Box]:
+        """Yield the connections that pass all rules, with the services as they are sent."""
+        way = self.way
+        inbound = list(_passing(self.at_receiver, way.after_nat(way.services)))
+        for destinations, sent in _passing(self.at_sender, way.services):
+            for sources, received in inbound:
+                services = sent & way.before_nat(received)
+                if services:
+                    yield Box(way.sources if way.seen else sources, way.targets or destinations, services)
+
+
+def is_linked(sender: Party, receiver: Party, way: Way) -> bool:
+    """Check whether links connect the two parties with each other, or with the uplinks of a relayed way."""
     if not way.is_relayed:
-        return _shared_networks(a.routes, b.routes).issuperset(way.networks)
-    known = list_attachments(site.topology)
+        return _shared_networks(sender.routes, receiver.routes).issuperset(way.networks)
+    attachments = sender.site.attachments
     return all(
-        network in _shared_networks(end.routes, known[Section.NETWORKS.id(network)].routes)
-        for end, network in zip((a, b), way.outer_networks, strict=True)
+        network in _shared_networks(party.routes, attachments[Section.NETWORKS.id(network)].routes)
+        for party, network in zip((sender, receiver), way.outer_networks, strict=True)
     )
 
 
@@ -49,74 +79,50 @@ def _shared_networks(a: Routes, b: Routes) -> set[str]:
     return {network for network, _ in a.segments & b.segments}
 
 
-def usable_parts(site: Site, a: End, b: End, whole: Way, box: Box) -> Iterator[Way]:
-    """Narrow a way to the packets of the box for which both ends have links and routes."""
-    if not is_linked(site, a, b, whole):
+def usable_courses(sender: Party, receiver: Party, whole: Way, box: Box) -> Iterator[Course]:
+    """Narrow a way to the packets of the box for which both parties have links and routes."""
+    if not is_linked(sender, receiver, whole):
         return
-    way = _narrowed(site, a, b, whole, box)
-    if not way.sources or not way.destinations or not way.services or way.targets == NOTHING:
+    way = _with_routes(sender, receiver, whole.narrowed(box.sources, box.targets))
+    way = way._replace(services=way.before_nat(box.services))
+    if way.is_empty:
         return
-    filters = (b.party.filter, b.reply_filter)
+    filters = (receiver.inbound, receiver.outbound)
     if way.seen and any(len(rules.split(Remote(way.seen))) > 1 for rules in filters):
-        yield from way.by_pool_address(site.work, samples=False)
+        for part in way.by_pool_address(sender.site.work, samples=False):
+            yield Course.of(sender, receiver, part)
     else:
-        yield way
+        yield Course.of(sender, receiver, way)
 
 
-def _narrowed(site: Site, a: End, b: End, way: Way, box: Box) -> Way:
-    def sent_by(end: End, other: End) -> Ranges:
-        """Return the destinations for which a station's routes agree with the way."""
-        network = end.party.terminal.port.network
-        if not way.entity:
-            returned = end.routes.by_gateway & site.ways.routed_addresses(network)
-            return end.routes.on_link | (returned and returned & site.ways.delivered_to(other.party.terminal))
+def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
+    """Keep the packets for which the sender has a route, and the receiver has a route back."""
+    way = way._replace(destinations=way.destinations & _routed_along(way, sender, receiver))
+    answered = _routed_along(way, receiver, sender)
+    if way.returns is not None:
+        answered &= way.returns
+    if way.seen is None:
+        return way._replace(sources=way.sources & answered)
+    if way.seen & answered and way.pool is None and not way.is_certain:
+        return way._replace(seen=way.seen & answered)  # The exit host may have any of these addresses.
+    return way._replace(sources=NOTHING) if way.seen - answered else way
+
+
+def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
+    """Return the destinations for which a party's routes agree with the way."""
+    ways = party.site.ways
+    routes = party.routes
+    if way.entity:
         # In an outside network, the addresses of NAT are on the link.
-        return end.routes.by_gateway | end.routes.on_link & site.ways.nat_addresses(network)
-
-    answered = sent_by(b, a) & (EVERY_ADDRESS if way.returns is None else way.returns)
-    sources = way.sources & box.sources
-    seen = way.seen
-    if seen is None:
-        sources &= answered
-    elif seen & answered and way.pool is None and not way.is_certain:
-        seen &= answered  # The exit host may have any of these addresses.
-    elif seen - answered:
-        sources = NOTHING
-    return way._replace(
-        sources=sources,
-        seen=seen,
-        destinations=way.destinations & sent_by(a, b) & (EVERY_ADDRESS if way.targets else box.targets),
-        targets=way.targets and way.targets & box.targets,
-        services=way.before_nat(box.services),
-    )
+        return routes.by_gateway | (routes.on_link & ways.nat_addresses(party.port.network))
+    returned = routes.by_gateway & ways.routed_addresses(party.port.network)
+    return routes.on_link | (returned and returned & ways.delivered_to(other.terminal))
 
 
-def remotes(a: End, b: End, way: Way) -> tuple[Remote, Remote]:
-    """Return the sender as the receiver's rules see it, and the receiver as the sender's rules see it."""
-    source = Remote(way.sources, (a.party.identity,), a.party.terminal.port.network)
-    destination = Remote(way.destinations, (b.party.identity,), b.party.terminal.port.network)
-    if way.seen:
-        source = Remote(way.seen)
-    if way.targets:
-        destination = Remote(way.destinations)
-    return source, destination
-
-
-def connections(site: Site, a: End, b: End, way: Way) -> Iterator[Box]:
-    """Yield the connections of a usable way that pass all rules, with the services as they are sent."""
-    source, destination = remotes(a, b, way)
-    inbound = list(_passing(site, b, source, way.after_nat(way.services)))
-    for destinations, sent in _passing(site, a, destination, way.services):
-        for sources, received in inbound:
-            services = sent & way.before_nat(received)
-            if services:
-                yield Box(way.sources if way.seen else sources, way.targets or destinations, services)
-
-
-def _passing(site: Site, end: End, remote: Remote, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
-    """Yield addresses of the other side, with the services whose first packet and reply both pass an end."""
-    rules = end.party.filter
-    reply_rules = end.reply_filter
+def _passing(checkpoint: Checkpoint, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
+    """Yield addresses of the other side, with the services whose first packet and reply both pass."""
+    party, rules, reply_rules, remote = checkpoint
+    site = party.site
     for addresses, variants in rules.split(remote):
         site.work.spend(len(variants))
         verdicts = [rules.verdicts(bits) for bits in variants]
@@ -158,37 +164,27 @@ class Drop(NamedTuple):
         entry = rules.deciding_entry(bits, some - rules.verdicts(bits).allowed)
         return cls(rules, None if entry is None or entry.allows else entry, is_reply)
 
+    def describe(self, station: Station) -> Cause:
+        """Name the rule that drops the packet, or else the ACL that lacks a rule for it."""
+        what = "the reply" if self.is_reply else "the packet"
+        if self.entry is not None:
+            return rule_cause(self.entry, what)
+        acl = self.rules.entries[-1].acl
+        return Cause(f"no rule of ACL '{acl}' allows {what} at {station.name}", Section.ACLS.id(acl))
 
-def find_drops(end: End, remote: Remote, service: Ranges, replies: Ranges = EVERY_SERVICE) -> Iterator[Drop]:
-    rules = end.party.filter
-    reply_rules = end.reply_filter
+
+def find_drops(checkpoint: Checkpoint, service: Ranges) -> Iterator[Drop]:
+    party, rules, reply_rules, remote = checkpoint
+    site = party.site
     for bits in _variants(rules, remote):
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:
             yield Drop.of(rules, bits, service)
         for back in _variants(reply_rules, remote):
-            if not _answered(replies, reply_rules, back, service, verdicts.tracked & service):
-                yield Drop.of(reply_rules, back, reply_services(service) & replies, is_reply=True)
+            if not _answered(site.replies, reply_rules, back, service, verdicts.tracked & service):
+                yield Drop.of(reply_rules, back, reply_services(service) & site.replies, is_reply=True)
 
 
 def _variants(rules: Filter, remote: Remote) -> Iterator[int]:
     for piece in rules.split(remote):
         yield from piece.variants
-
-
-def denials(end: End, station: Station, remote: Remote, service: Ranges) -> Iterator[Cause]:
-    """Yield the reasons why one end drops a packet or its reply."""
-    for drop in find_drops(end, remote, service):
-        yield _cause(drop, station, "the reply" if drop.is_reply else "the packet")
-
-
-def denial(rules: Filter, bits: int, some: Ranges, station: Station, what: str) -> Cause:
-    return _cause(Drop.of(rules, bits, some), station, what)
-
-
-def _cause(drop: Drop, station: Station, what: str) -> Cause:
-    """Name the rule that drops some services, or else the ACL that lacks a rule for them."""
-    if drop.entry is not None:
-        return rule_cause(drop.entry, what)
-    acl = drop.rules.entries[-1].acl
-    return Cause(f"no rule of ACL '{acl}' allows {what} at {station.name}", Section.ACLS.id(acl))

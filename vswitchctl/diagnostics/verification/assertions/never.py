@@ -72,17 +72,17 @@ def _suspects(
     """Yield the pairs of parties, except those whose networks or rules obviously let nothing through."""
     by_network: dict[str, list[tuple[Party, Ranges]]] = {}
     for receiver in receivers:
-        admitted = receiver.filter.possible_peers(wanted)
+        admitted = receiver.inbound.possible_peers(wanted)
         if admitted:
-            by_network.setdefault(receiver.terminal.port.network, []).append((receiver, admitted))
+            by_network.setdefault(receiver.port.network, []).append((receiver, admitted))
     sent = wanted | site.ways.forwarded_services
     for sender in senders:
-        if not by_network or not sender.filter.possible & sent:
+        if not by_network or not sender.outbound.possible & sent:
             continue
         sources = site.ways.possible_sources(sender.terminal)
         site.work.spend(1 + len(by_network) // 8)
         for network, some in by_network.items():
-            if site.ways.may_connect(sender.terminal.port.network, network):
+            if site.ways.may_connect(sender.port.network, network):
                 site.work.spend(len(some) // 8)
                 yield from ((sender, receiver) for receiver, admitted in some if admitted & sources)
 
@@ -92,7 +92,7 @@ def _select(site: Site, selector: Selector, direction: str) -> Iterator[Party]:
     stations = [station for label in labels for station in site.labelled(label)]
     is_lan_only = direction == "in" and OUTSIDE not in labels
     lans = dict.fromkeys(station for station in stations if is_lan_only and station.port.is_uplink)
-    yield from site.merge((station for station in stations if station not in lans), direction, EVERY_ADDRESS)
+    yield from site.merge((station for station in stations if station not in lans), direction)
     for lan in lans:
         # A network includes the systems on its LAN, but not the destinations behind their routers.
         own = site.topology.networks[lan.port.network].subnets
@@ -120,7 +120,7 @@ def _violations(site: Site, sender: Party, receiver: Party, wanted: Ranges) -> I
     site.work.spend()
     for whole in site.ways.between(sender.terminal, receiver.terminal):
         for way in _selected_parts(whole, sender, receiver, wanted):
-            is_told_apart = way.seen is not None and len(receiver.filter.split(Remote(way.seen))) > 1
+            is_told_apart = way.seen is not None and len(receiver.inbound.split(Remote(way.seen))) > 1
             parts = way.by_pool_address(site.work, samples=True) if is_told_apart else (way,)
             for part in parts:
                 yield from _passing(site, sender, receiver, part)
@@ -137,32 +137,25 @@ def _selected_parts(way: Way, sender: Party, receiver: Party, wanted: Ranges) ->
     if way.targets and way.targets & limit:
         parts.append(way._replace(targets=way.targets & limit, services=way.before_nat(wanted)))
     for part in parts:
-        services = part.services if sender.terminal.port.serves_dhcp else part.services - DHCP_REPLIES
+        services = part.services if sender.port.serves_dhcp else part.services - DHCP_REPLIES
         if sources and part.destinations and services:
             yield part._replace(sources=sources, services=services)
 
 
 def _passing(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[Outcome]:
     """Yield an outcome if both filters let a packet of the way through."""
-    for out, into, services in passages(site, sender, receiver, way):
-        sent = way.sources if way.seen else into.addresses
-        pair = find_pair(_users(sender, sent), _users(receiver, way.targets or out.addresses))
+    for passage in passages(sender, receiver, way):
+        part = passage.way
+        pair = find_pair(_users(sender, part.sources), _users(receiver, part.targets or part.destinations))
         if pair is not None:
-            found = way._replace(sources=sent, destinations=out.addresses, services=services)
-            example = _example(site, pair, found._replace(seen=way.seen and into.addresses))
-            service = Ranges.one(choose_service(services))
-            rules = (
-                receiver.filter.deciding_entry(into.bits, way.after_nat(service)),
-                sender.filter.deciding_entry(out.bits, service),
-            )
-            yield _broken(example, way, [rule_cause(rule) for rule in rules if rule])
+            rules = passage.find_rules(Ranges.one(choose_service(part.services)))
+            yield _broken(_example(site, pair, part), way, [rule_cause(rule) for rule in rules])
 
 
 def _users(party: Party, addresses: Ranges) -> Iterator[Station]:
     """Yield the members that can use one of the addresses, beginning with those that own one."""
     yield from (member for member in party.members if member.addresses & addresses)
-    port = party.terminal.port
-    if addresses - party.terminal.addresses or addresses & (port.forged | port.accepted):
+    if addresses - party.terminal.addresses or addresses & (party.port.forged | party.port.accepted):
         yield from party.members
 
 

@@ -1,13 +1,19 @@
-"""Select the stations of an assertion, and merge those that the rules and routers treat alike."""
+"""Hold the model of a topology, and merge the stations that its rules and routers treat alike."""
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, LINK_LOCAL, subnets
+from vswitchctl.diagnostics.verification.assertions.attachments import (
+    Attachment,
+    Routes,
+    attachment_of,
+    list_attachments,
+)
 from vswitchctl.diagnostics.verification.assertions.filters import Filter, Policy, Remote
 from vswitchctl.diagnostics.verification.assertions.outside import OUTSIDE, list_stations
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
@@ -30,19 +36,6 @@ class Selection(NamedTuple):
 
     labels: Sequence[Label]
     addresses: Ranges
-
-
-class Party(NamedTuple):
-    """Stations that differ only in their own addresses.
-
-    `filter` has their rules for the first packet. Only the addresses in `limit` are selected.
-    """
-
-    members: Sequence[Station]
-    terminal: Terminal
-    identity: int
-    filter: Filter
-    limit: Ranges
 
 
 class Site:
@@ -77,6 +70,10 @@ class Site:
                 by_label[label].append(station)
         return by_label
 
+    @cached_property
+    def attachments(self) -> Mapping[str, Attachment]:
+        return list_attachments(self.topology)
+
     def resolve(self, selector: Selector) -> Selection:
         if selector.group is not None:
             group = self.topology.groups[selector.group]
@@ -97,7 +94,7 @@ class Site:
         self,
         stations: Iterable[Station],
         direction: str,
-        limit: Ranges,
+        limit: Ranges = EVERY_ADDRESS,
         distinguish: Callable[[Station], Hashable] = lambda _: None,
     ) -> Iterator[Party]:
         """Yield a party for each kind of station. `direction` is 'out' for senders and 'in' for receivers."""
@@ -106,15 +103,7 @@ class Site:
             by_kind[self._kind(station, direction), distinguish(station)].append(station)
         for members in by_kind.values():
             self.work.spend(1 + len(members) // 8)
-            yield self.party_of(members, direction, limit)
-
-    def party_of(self, members: Sequence[Station], direction: str, limit: Ranges) -> Party:
-        """Return the party of stations that are of one kind."""
-        first = members[0]
-        addresses = Ranges.union({member.addresses for member in members})
-        terminal = Terminal(first.port, addresses, first.labels & self.ways.nat_targets)
-        rules = self.policy.filter(first.acls, direction)
-        return Party(members, terminal, self.policy.identity(first), rules, limit)
+            yield Party(self, members, limit)
 
     def _kind(self, station: Station, direction: str) -> int:
         kinds = self._kinds[direction]
@@ -130,10 +119,41 @@ class Site:
             kinds[station] = self._kind_numbers.setdefault(key, len(self._kind_numbers))
         return kinds[station]
 
-    def as_remote(self, party: Party, addresses: Ranges, *, is_sender: bool, on_link: bool) -> list[Remote]:
-        """Return how a party can appear to the rules of the other side, if it uses these addresses."""
-        port = party.terminal.port
-        identity = party.identity
+
+class Party:
+    """Stations that differ only in their own addresses. Every question about traffic is about two parties.
+
+    `identity` has the bits by which rules know the members. Only the addresses in `limit` are selected.
+    """
+
+    def __init__(self, site: Site, members: Sequence[Station], limit: Ranges = EVERY_ADDRESS) -> None:
+        self.site = site
+        self.members = members
+        self.limit = limit
+        self.port = members[0].port
+        self.identity = site.policy.identity(members[0])
+
+    @cached_property
+    def terminal(self) -> Terminal:
+        addresses = Ranges.union({member.addresses for member in self.members})
+        return Terminal(self.port, addresses, self.members[0].labels & self.site.ways.nat_targets)
+
+    @cached_property
+    def routes(self) -> Routes:
+        return attachment_of(self.members[0], self.site.attachments).routes
+
+    @cached_property
+    def outbound(self) -> Filter:
+        return self.site.policy.filter(self.members[0].acls, "out")
+
+    @cached_property
+    def inbound(self) -> Filter:
+        return self.site.policy.filter(self.members[0].acls, "in")
+
+    def as_remote(self, addresses: Ranges, *, is_sender: bool, on_link: bool) -> list[Remote]:
+        """Return how the party can appear to the rules of the other side, if it uses these addresses."""
+        port = self.port
+        identity = self.identity
         # Rules know an interface without an address, and all link-local traffic, by the MAC address.
         by_mac = 0 if port.has_address else identity
         by_link_local = identity << 1
@@ -141,14 +161,14 @@ class Site:
         link_macs = [by_mac | by_link_local]
         if on_link and (not is_sender or port.has_any_mac):
             # A sender can forge its MAC address, or address its frame to all MAC addresses of the link.
-            others = (0, *(self.policy.mac_identities(port.network) if is_sender else ()))
+            others = (0, *(self.site.policy.mac_identities(port.network) if is_sender else ()))
             macs += others
             link_macs += others
         elif on_link and port.has_more_macs:
             macs.append(0)
             link_macs.append(by_link_local)
-        network_bits = self.policy.link_local_bits(port.network)
-        own = party.terminal.addresses
+        network_bits = self.site.policy.link_local_bits(port.network)
+        own = self.terminal.addresses
         routable = addresses - LINK_LOCAL
         further = routable & port.forged if is_sender else (routable - own) | (routable & port.accepted)
         may_claim = port.has_any_mac and not port.is_uplink  # It can take the address of a joined VM.
@@ -172,3 +192,9 @@ def find_pair(senders: Iterable[Station], receivers: Iterable[Station]) -> tuple
             if not sender.node or sender.node != receiver.node:
                 return sender, receiver
     return None
+
+
+def count_pairs(senders: Sequence[Station], receivers: Sequence[Station]) -> int:
+    """Count the pairs whose traffic passes a switch, because they are on different nodes."""
+    by_node = Counter(station.node for station in receivers if station.node)
+    return len(senders) * len(receivers) - sum(by_node[station.node] for station in senders)

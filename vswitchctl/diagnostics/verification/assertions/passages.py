@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
+from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Remote
 from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
 from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.diagnostics.verification.assertions.ways import Way
 
 
-class Opening(NamedTuple):
+class _Opening(NamedTuple):
     """The services that a filter lets through for some addresses of the other side."""
 
     addresses: Ranges
@@ -20,40 +20,60 @@ class Opening(NamedTuple):
 
 
 class Passage(NamedTuple):
-    """An opening of the sender, one of the receiver, and the services, as they are sent, that pass both."""
+    """A way, narrowed to packets that pass the same rules. The bits say which peers of the rules match."""
 
-    out: Opening
-    into: Opening
-    services: Ranges
+    sender: Party
+    receiver: Party
+    way: Way
+    outbound_bits: int
+    inbound_bits: int
+
+    @property
+    def needs_lookup(self) -> bool:
+        """Check whether the packets pass only after the sender has looked up a DNS name."""
+        return bool(self.outbound_bits & self.sender.site.policy.dns_bits)
+
+    def find_rules(self, sent: Ranges) -> list[Entry]:
+        """Return the rules that allow some services, beginning with that of the receiver."""
+        inbound = self.receiver.inbound.deciding_entry(self.inbound_bits, self.way.after_nat(sent))
+        outbound = self.sender.outbound.deciding_entry(self.outbound_bits, sent)
+        return [entry for entry in (inbound, outbound) if entry]
 
 
-def passages(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[Passage]:
-    inbound = _openings(site, receiver.filter, as_sources(site, sender, way), way.after_nat(way.services))
-    if not inbound:
+def passages(sender: Party, receiver: Party, way: Way) -> Iterator[Passage]:
+    site = sender.site
+    admitted = _openings(site, receiver.inbound, as_sources(sender, way), way.after_nat(way.services))
+    if not admitted:
         return
-    for out in _openings(site, sender.filter, as_destinations(site, receiver, way), way.services):
-        site.work.spend(len(inbound))
-        for into in inbound:
-            services = out.services & way.before_nat(into.services)
-            if services:
-                yield Passage(out, into, services)
+    for outbound in _openings(site, sender.outbound, as_destinations(receiver, way), way.services):
+        site.work.spend(len(admitted))
+        for inbound in admitted:
+            services = outbound.services & way.before_nat(inbound.services)
+            if not services:
+                continue
+            part = way._replace(destinations=outbound.addresses, services=services)
+            if way.seen:  # The receiver's rules see the source address after NAT.
+                part = part._replace(seen=inbound.addresses)
+            else:
+                part = part._replace(sources=inbound.addresses)
+            yield Passage(sender, receiver, part, outbound.bits, inbound.bits)
 
 
-def as_sources(site: Site, sender: Party, way: Way) -> list[Remote]:
+def as_sources(sender: Party, way: Way) -> list[Remote]:
     """Return how the sender can appear to the receiver's rules."""
     if way.seen:
         return [Remote(way.seen)]
-    return site.as_remote(sender, way.sources, is_sender=True, on_link=not way.entity)
+    return sender.as_remote(way.sources, is_sender=True, on_link=not way.entity)
 
 
-def as_destinations(site: Site, receiver: Party, way: Way) -> list[Remote]:
+def as_destinations(receiver: Party, way: Way) -> list[Remote]:
     """Return how the receiver can appear to the sender's rules."""
     if way.targets:
         return [Remote(way.destinations)]
-    return site.as_remote(receiver, way.destinations, is_sender=False, on_link=not way.entity)
+    return receiver.as_remote(way.destinations, is_sender=False, on_link=not way.entity)
 
 
-def _openings(site: Site, rules: Filter, remotes: Sequence[Remote], wanted: Ranges) -> list[Opening]:
+def _openings(site: Site, rules: Filter, remotes: Sequence[Remote], wanted: Ranges) -> list[_Opening]:
     openings = []
     for remote in remotes:
         for addresses, variants in rules.split(remote):
@@ -61,5 +81,5 @@ def _openings(site: Site, rules: Filter, remotes: Sequence[Remote], wanted: Rang
             for bits in variants:
                 services = rules.verdicts(bits).allowed & wanted
                 if services:
-                    openings.append(Opening(addresses, bits, services))
+                    openings.append(_Opening(addresses, bits, services))
     return openings

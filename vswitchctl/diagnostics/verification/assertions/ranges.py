@@ -41,6 +41,10 @@ class Ranges:
     def pairs(self) -> Iterator[tuple[int, int]]:
         return zip(self.edges[::2], self.edges[1::2], strict=True)
 
+    def numbers(self) -> Iterator[int]:
+        """Yield each member. This suits only small sets."""
+        return chain.from_iterable(range(start, stop) for start, stop in self.pairs())
+
     @property
     def size(self) -> int:
         return sum(self.edges[1::2]) - sum(self.edges[::2])

@@ -79,6 +79,16 @@ class Way(NamedTuple):
     def is_relayed(self) -> bool:
         return bool(self.outer_networks)
 
+    @property
+    def is_empty(self) -> bool:
+        return not (self.sources and self.destinations and self.services) or self.targets == NOTHING
+
+    def narrowed(self, sources: Ranges, targets: Ranges) -> Way:
+        """Keep the packets that are sent from one of the sources, and arrive at one of the targets."""
+        if self.targets:
+            return self._replace(sources=self.sources & sources, targets=self.targets & targets)
+        return self._replace(sources=self.sources & sources, destinations=self.destinations & targets)
+
     def before_nat(self, received: Ranges) -> Ranges:
         """Return the services that a sender must use so that one of `received` arrives."""
         return self.services & (whole_protocols(received & self._inside()) if self.port else received)
