@@ -16,11 +16,13 @@ from tests.support.scenarios.rented_server import (
     HOST4,
     HOST6,
     PROVIDER,
+    ROUTED,
     ask,
     host_settings,
     serving,
 )
 from tests.support.scenarios.used_host import (
+    HOST_IN_OFFICE,
     OFFICE,
     OFFICE4,
     OFFICE6,
@@ -225,3 +227,49 @@ def test_a_later_route_is_reported_and_blocks_no_change(stack, apply):
         assert apply(HOST_PORT + "description: changed\n")[0] == 0
         with added(problem["remedy"].partition(": ip ")[2]):
             assert problems(stack) == []
+
+
+def test_a_route_without_a_next_hop_opens_one_further_network(stack, apply):
+    routes = 'routes: [{to: 192.168.50.0/25}, {to: "fd00:50::/112"}, {to: 10.20.0.0/16}], forwards:'
+    opened = ROUTER.replace("forwards:", routes)
+    closed = "192.168.50.200", "fd00:50::1:2"
+    with added(*(f"-n {OFFICE} address add {one} dev eth0" for one in (*closed, "10.20.0.5"))):
+        assert apply()[0] == 0
+        code, output = apply(opened)
+        assert code == 0 and "can then reach 192.168.50.0/25" in output, output
+        assert "not fully compared: route 192.168.50.0/25" in output
+        stack.cli("verify", "t")
+        until_served_by(f"{OFFICE} saw {HOST_IN_OFFICE}", OFFICE4)
+        until_served_by(f"{OFFICE} saw fd00:50::1", OFFICE6)
+        from_vm = [("web1", address, 80) for address in (*closed, HOST_IN_OFFICE, "fd00:50::1")]
+        from_others = (OFFICE, FAR4, 80), (PROVIDER, OFFICE4, 80), (OFFICE, HOST4, 8080)
+        with serving("web1"):
+            assert not record(*from_vm, *from_others)
+        codes = [trace(stack, address)[0] for address in (OFFICE4, OFFICE6, *closed, HOST_IN_OFFICE)]
+        assert codes == [0, 0, 2, 2, 2]
+        with added(f"route add 10.20.0.0/24 via {OFFICE4}"):
+            until_served_by(OFFICE, "10.20.0.5")
+        assert apply(opened.replace("forwards:", f"floating: {{{ROUTED}: web1}}, forwards:"))[0] == 0
+        until_served_by(f"{PROVIDER} saw {ROUTED}", FAR4)
+        until_served_by(f"{OFFICE} saw {HOST_IN_OFFICE}", OFFICE4)
+        assert "not fully compared: route 192.168.50.0/25" in apply()[1]
+        assert not record(("web1", OFFICE4, 80), ("web1", OFFICE6, 80))
+
+
+def test_a_port_forward_opens_on_the_address_that_it_names(stack, apply):
+    named = ROUTER.replace("port: 8080", f"port: 8080, host_address: {HOST_IN_OFFICE}")
+    assert "the host itself listens on it" in apply(named.replace("8080", "22"))[1]
+    assert "'host_address'" in apply(named.replace("host_address", "address"))[1]
+    assert apply(named)[0] == 0
+    with serving("web1"):
+        assert ask(OFFICE, HOST_IN_OFFICE, 8080) == f"web1 saw {OFFICE4}"
+        assert ask(HOST, HOST_IN_OFFICE, 8080).startswith("web1")
+        assert not record((PROVIDER, HOST4, 8080), (OFFICE, FAR4, 80), ("web1", OFFICE4, 80))
+        source = "--packet", f"ip_src={OFFICE4}", "--tcp", "8080"
+        assert "web1" in stack.cli("trace", "edge-exit", HOST_IN_OFFICE, *source)
+
+        # The address of another system is never translated.
+        with serving(OFFICE, port=8080):
+            assert "stays closed until" in apply(named.replace(HOST_IN_OFFICE, OFFICE4))[1]
+            assert ask(HOST, OFFICE4, 8080).startswith(OFFICE)
+            assert f"has the address {OFFICE4}" in until(lambda: problems(stack), "reported")[0]["reason"]

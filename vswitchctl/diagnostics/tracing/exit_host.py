@@ -13,14 +13,14 @@ from ipaddress import ip_address, ip_interface
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
-from vswitchctl.drivers.forwarding.routes import find_way_out
+from vswitchctl.drivers.forwarding.exit_routes import find_exit_ways, find_obstacle
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes, uplinks_of
-from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
+from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 
 TraceInward = Callable[[str, str, str], TraceView]
 """Traces the packet from an uplink, with the given source and destination addresses."""
@@ -74,7 +74,7 @@ def follow_through_host(
                 sender = str(transit.host)
             destination = str(transit.router) if is_forwarded else destination
             return _joined(view, trace_inward(found.uplink, sender, destination), found.router)
-    reason = _find_obstacle(address) if is_here else ""
+    reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
     return _beyond_uplinks(view, arrived, source)
@@ -115,16 +115,7 @@ def _undecided(view: TraceView, reason: str) -> TraceView:
 
 
 def _forwards(found: Exit, address: AnyAddress, protocol: str, port: int) -> bool:
-    return found.forwards(protocol, port) and address in find_way_out(ip_address(INTERNET[4])).addresses
-
-
-def _find_obstacle(address: AnyAddress) -> str:
-    devices = find_way_out(address).devices
-    if not devices:
-        return f"it has no route to {address}"
-    if devices.isdisjoint(find_way_out(ip_address(INTERNET[address.version])).devices):
-        return f"it forwards only through the device of its default route, which does not lead to {address}"
-    return ""
+    return found.forwards(protocol, port) and find_exit_ways(found).is_forwarded(address, protocol, port)
 
 
 def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:

@@ -134,6 +134,9 @@ class RouteLookup:
                 found[address.index].add(ip_address(strip_prefix_length(address.text)))
         return found
 
+    def devices_with(self, address: Address) -> set[str]:
+        return {socket.if_indextoname(index) for index, own in self.addresses.items() if address in own}
+
     def way(self, destination: Address, sender: Sender | None = None) -> WayOut:
         """Return where the host forwards a packet, or where it sends its own, following its routing rules."""
         flags = RTM_F_FIB_MATCH | (RTM_F_LOOKUP_TABLE if destination.version == 4 else 0)

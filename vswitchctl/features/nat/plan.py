@@ -131,7 +131,10 @@ def _remedy(topology: Topology, claim: Claim) -> str:
     if claim.use in _NAT_USES.values() and any(
         uplink.network == claim.network for uplink in exit_uplinks(topology).values()
     ):
-        return "to use the host's own address, write a port forward without the key 'address'"
+        return (
+            "to use the host's own address, write a port forward without the key 'address', or with "
+            "'host_address' for a second NIC"
+        )
     return f"choose an address that no other system in network '{claim.network}' uses"
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Network, ip_interface
+from ipaddress import IPv4Address, IPv4Network, ip_interface, ip_network
 from itertools import combinations, product
 
 from vswitchctl.model.document.placement import is_switch, placement
@@ -12,7 +12,7 @@ from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
-from vswitchctl.topology.queries.routing import is_routed, routes_to_outside
+from vswitchctl.topology.queries.routing import is_routed, next_hop_network, routes_to_outside
 from vswitchctl.topology.queries.through_host import Exit, exit_uplinks, find_exits
 
 SHORT_FORM = "remove the uplink and its network, and write 'through_host' on the router instead"
@@ -23,7 +23,7 @@ def check_uplinks(subject: Subject) -> Iterator[Issue]:
     topology = subject.topology
     if subject.lacks("routers"):  # An uplink would look unused if its router has failed to load.
         return
-    issues: list[Issue] = []
+    issues = list(_check_further_ways(subject))
     for name, node in exit_uplinks(topology).items():
         path: Path = ("nodes", name, "through_host")
         routers = group_routers_by_outside_network(topology).get(node.network or "", ())
@@ -39,6 +39,35 @@ def check_uplinks(subject: Subject) -> Iterator[Issue]:
     yield from issues
     if not issues:
         yield from _check_exits(subject, find_exits(topology))
+
+
+def _check_further_ways(subject: Subject) -> Iterator[Issue]:
+    """Check the routes and the port forwards that lead past the device of the default route."""
+    topology = subject.topology
+    transit_networks = {node.network for node in exit_uplinks(topology).values()}
+    for name, router in topology.routers.items():
+        is_exit = router.outside is not None and router.outside in transit_networks
+        for number, route in enumerate(router.routes):
+            if not route.through_host:
+                continue
+            path: Path = ("routers", name, "routes", number)
+            if not is_exit or next_hop_network(topology, router, route) != router.outside:
+                message = "only a route that leads to the router's exit host can have 'through_host'"
+                yield Issue(path, message, "give the router 'through_host', and the route only the key 'to'")
+            elif not ip_network(route.to).prefixlen:
+                yield Issue(path, "this route would open all networks of the host", "list their subnets")
+        for number, forward in enumerate(router.forwards):
+            if forward.host_address is None:
+                continue
+            path = ("routers", name, "forwards", number, "host_address")
+            address = IPv4Address(forward.host_address)
+            if not is_exit:
+                yield Issue(path, "this key needs a router with 'through_host'", "write 'address' instead")
+            elif forward.address:
+                yield Issue(path, "this key conflicts with 'address'", "remove one of the two keys")
+            elif address.is_loopback or address.is_unspecified or address.is_multicast:
+                message = f"the host cannot forward a port of {address}"
+                yield Issue(path, message, "use the address of one of the host's NICs")
 
 
 def _check_transit_network(subject: Subject, uplink: str, node: Uplink) -> Iterator[Issue]:

@@ -13,7 +13,11 @@ from typing import Final
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
-from vswitchctl.drivers.forwarding.exit_routes import describe_misrouting, list_sources
+from vswitchctl.drivers.forwarding.exit_routes import (
+    describe_closed_forwards,
+    describe_misrouting,
+    list_sources,
+)
 from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender
 from vswitchctl.drivers.forwarding.routing_rules import PRIORITY
 from vswitchctl.drivers.forwarding.table import read_counters, table_exists
@@ -102,6 +106,13 @@ class ExitObserver:
                 ),
                 remedy=f"Check the network connection of host {host}.",
                 blocks=blocks,
+            )
+        closed = next(describe_closed_forwards(found), "")
+        if closed:
+            return fault(
+                health=Health.DEGRADED,
+                reason=f"router {found.router} on host {host} cannot open a port forward: {closed}",
+                remedy=f"Check the addresses of host {host}, or correct the forward's 'host_address'.",
             )
         return view(health=Health.OK)
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 
 from vswitchctl.distribution import NFTABLES, install_remedy
-from vswitchctl.drivers.forwarding.exit_routes import find_default_way
-from vswitchctl.drivers.forwarding.listeners import find_listeners
+from vswitchctl.drivers.forwarding.exit_routes import (
+    describe_closed_forwards,
+    find_default_way,
+    find_exit_ways,
+)
 from vswitchctl.drivers.forwarding.routes import RouteLookup, WayOut
 from vswitchctl.drivers.forwarding.table import has_nft
 from vswitchctl.errors import Conflict
@@ -33,7 +36,7 @@ def refuse_on_host(check: HostCheck) -> None:
         entity = Section.ROUTERS.id(found.router)
         if not has_nft():
             raise Conflict(f"{entity}: 'through_host' needs the program nft", install_remedy(NFTABLES))
-        _refuse_used_ports(check, found, {port for former in known for port in former.ports})
+        _refuse_used_ports(check, found, known)
         prefixes = {*found.public, *found.private}
         for former in known:
             prefixes.difference_update(former.public, former.private)
@@ -53,12 +56,17 @@ def _find_way(found: Exit, version: int) -> WayOut:
         return find_default_way(lookup, found, version)
 
 
-def _refuse_used_ports(check: HostCheck, found: Exit, known: set[tuple[str, str]]) -> None:
-    added = found._replace(ports=tuple(port for port in found.ports if port not in known))
+def _list_forwards(found: Exit) -> set[tuple[tuple[str, str], object]]:
+    named = dict(found.port_addresses)
+    return {(port, named.get(port)) for port in found.ports}
+
+
+def _refuse_used_ports(check: HostCheck, found: Exit, known: Sequence[Exit]) -> None:
+    new = _list_forwards(found).difference(*map(_list_forwards, known))
+    added = found._replace(ports=tuple(port for port, _ in new))
     if not added.ports:
         return
-    addresses = _find_way(found, 4).addresses
-    used = {(listener.protocol, listener.port) for listener in find_listeners(addresses)}
+    used = {(listener.protocol, listener.port) for listener in find_exit_ways(added).find_listeners()}
     used.update(("udp", end.port) for end in tunnel_ends(check.whole_topology))
     for protocol, port in sorted(used):
         if added.forwards(protocol, port):
@@ -106,7 +114,7 @@ def _remedy(found: Exit, prefix: AnyNetwork) -> str:
         return "choose another subnet with the router's key 'transit'"
     if prefix.version == 6:
         return "use a smaller subnet, such as a /80, that contains neither the host's address nor its gateway"
-    return "use an additional address from your provider, or forward ports without the key 'address'"
+    return "use an additional address from your provider, or write the host's own address as 'host_address'"
 
 
 def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
@@ -124,8 +132,29 @@ def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iter
             )
 
 
+def warn_about_opened_networks(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
+    former = {found.router: found.opened for found in find_exits(stored.topology)} if stored else {}
+    for found in find_exits(topology):
+        added = [str(prefix) for prefix in found.opened if prefix not in former.get(found.router, ())]
+        if added:
+            yield WarningView(
+                code="host-network-opens",
+                entity=Section.ROUTERS.id(found.router),
+                message=f"the endpoints of this router can then reach {', '.join(added)} through any device "
+                "of the host, and appear there with the host's address",
+            )
+
+
+def _warn_about_change(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
+    yield from warn_about_new_exit_hosts(topology, stored)
+    yield from warn_about_opened_networks(topology, stored)
+
+
 def warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
     for found in exits_on(plan.stored, plan.host):
+        for message in describe_closed_forwards(found):
+            entity = Section.ROUTERS.id(found.router)
+            yield WarningView(code="host-address-missing", entity=entity, message=message)
         for version in (transit.subnet.version for transit in found.transits):
             way = _find_way(found, version)
             if not way.devices:
@@ -153,5 +182,5 @@ def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Itera
 
 
 HOOKS = PlanHooks(
-    refuse_on_host=refuse_on_host, change_warnings=warn_about_new_exit_hosts, host_warnings=warn_about_host
+    refuse_on_host=refuse_on_host, change_warnings=_warn_about_change, host_warnings=warn_about_host
 )

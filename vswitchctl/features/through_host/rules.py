@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
@@ -9,6 +10,7 @@ from ipaddress import collapse_addresses, ip_network
 from typing import Final
 
 from vswitchctl.drivers.forwarding.connections import Direction
+from vswitchctl.drivers.forwarding.exit_routes import ExitWays
 from vswitchctl.drivers.forwarding.listeners import Listener
 from vswitchctl.drivers.forwarding.routes import Address, WayOut
 from vswitchctl.drivers.forwarding.witness import WITNESSES
@@ -34,16 +36,16 @@ def inbound_counters(device: str) -> tuple[str, str]:
     return f"{device}-arrived", f"{device}-passed"
 
 
-def join_ways(ways: Mapping[str, Mapping[int, WayOut]], version: int) -> WayOut:
+def join_ways(ways: Mapping[str, ExitWays], version: int) -> WayOut:
     """Return the ways out that any of the routers takes with an IP version."""
-    return reduce(WayOut.joined, (of_router[version] for of_router in ways.values()), WayOut())
+    return reduce(WayOut.joined, (of_router.default[version] for of_router in ways.values()), WayOut())
 
 
 @dataclass(frozen=True)
 class Rules:
     """The input of the rules.
 
-    - `ways` has the devices and addresses through which each IP version leaves, by the router's device.
+    - `ways` has the devices and addresses that each router uses, by the router's own device.
     - `restricted` has the devices on which IPv4 forwarding is on only for the routers.
     - `restricts_ipv6` is true if IPv6 forwarding is on only for them.
     - `kept` has the forwarded ports that stay with a program of the host.
@@ -51,7 +53,7 @@ class Rules:
     """
 
     exits: Sequence[Exit]
-    ways: Mapping[str, Mapping[int, WayOut]]
+    ways: Mapping[str, ExitWays]
     restricted: Collection[str]
     restricts_ipv6: bool
     kept: Collection[Listener]
@@ -69,12 +71,17 @@ class Rules:
             "input": ("filter hook input priority filter - 10", self._input()),
             "forward": ("filter hook forward priority filter - 10", self._forward()),
             "passed": (f"filter hook forward priority {AFTER_FIREWALLS}", self._passed()),
-            "ports": ("", self._ports()),
+            "ports": ("", self._ports(is_named=False)),
+            "named_ports": ("", self._ports(is_named=True)),
             "prerouting": (
                 "nat hook prerouting priority dstnat",
-                [f"{FROM_ROUTER} jump ports", *_rule("iifname", map(_quoted, outer), "jump ports")],
+                [
+                    f"{FROM_ROUTER} jump ports",
+                    *_rule("iifname", map(_quoted, outer), "jump ports"),
+                    "jump named_ports",
+                ],
             ),
-            "output": ("nat hook output priority -100", ["jump ports"]),
+            "output": ("nat hook output priority -100", ["jump ports", "jump named_ports"]),
             "postrouting": ("nat hook postrouting priority srcnat", self._masquerade()),
         }
         lines = [f"counter {name} {{}}" for name in counters]
@@ -121,11 +128,16 @@ class Rules:
             yield _count_inbound(found, inbound_counters(found.device)[0])
         yield f"{FROM_ROUTER} {TO_ROUTER} accept"
         for device, ways in self.ways.items():
-            for version, way in ways.items():
+            for version, way in ways.default.items():
                 only = f"meta nfproto ipv{version}"
                 outer = [_quoted(name) for name in way.devices]
                 yield from _rule(f'{only} iifname "{device}" oifname', outer, "accept")
                 yield from _rule(f'{only} oifname "{device}" iifname', outer, "accept")
+        for found in self.exits:
+            yield from _by_family(
+                "daddr", found.opened, f'iifname "{found.device}" ct state != invalid accept'
+            )
+        yield f"{TO_ROUTER} ct status dnat accept"
         yield f"{FROM_ROUTER} drop"
         # With br_netfilter, this chain also sees the packets that cross a Linux bridge. They enter and leave
         # by the same device, and a set is the only way to compare two fields in nftables. It holds names,
@@ -145,20 +157,31 @@ class Rules:
                 match = f'iifname "{found.device}" {_FAMILIES[version]} daddr {address}'
                 yield f'{match} counter name "{probe_counter(found.device, version)}" drop'
 
-    def _ports(self) -> Iterator[str]:
+    def _ports(self, *, is_named: bool) -> Iterator[str]:
+        """Yield the port forwards that name their address and work on any device, or all others."""
         for listener in sorted(self.kept):
             yield f"{listener.protocol} dport {listener.port} return"
         for found in self.exits:
-            for protocol in sorted({protocol for protocol, _ in found.ports}):
-                ports = _set(ports for other, ports in found.ports if other == protocol)
-                addresses = [str(address) for address in self.ways[found.device][4].addresses]
+            groups = defaultdict[tuple[str, frozenset[Address]], list[str]](list)
+            for forward in self.ways[found.device].forwards:
+                if forward.is_named == is_named:
+                    groups[forward.protocol, forward.addresses].append(forward.ports)
+            for (protocol, addresses), ports in groups.items():
                 for action in ("jump unless_stale", f"dnat ip to {found.transits[0].router}"):
-                    yield from _rule("ip daddr", addresses, f"{protocol} dport {ports} {action}")
+                    rest = f"{protocol} dport {_set(ports)} {action}"
+                    yield from _rule("ip daddr", map(str, addresses), rest)
 
     def _masquerade(self) -> Iterator[str]:
         # The reply to a forwarded connection between endpoints must pass through the host too.
         yield f"{FROM_ROUTER} {TO_ROUTER} ct status dnat masquerade"
         yield from _by_family("saddr", self._masqueraded(), f"{FROM_ROUTER} masquerade")
+        # The further networks have no route back to a floating IP or a routed prefix.
+        for found in self.exits:
+            for version, way in self.ways[found.device].default.items():
+                opened = [prefix for prefix in found.opened if prefix.version == version]
+                elsewhere = "".join(f"oifname != {_quoted(device)} " for device in sorted(way.devices))
+                action = f'iifname "{found.device}" oifgroup != {EXIT} {elsewhere}masquerade'
+                yield from _by_family("daddr", opened, action)
 
     def _masqueraded(self) -> list[AnyNetwork]:
         routers = [ip_network(transit.router) for found in self.exits for transit in found.transits]
@@ -169,8 +192,9 @@ class Rules:
 
         `retired` has the addresses that the host no longer prefers as the source of its ways out.
         """
-        if any(original.destination in ways[4].addresses for ways in self.ways.values()):
-            return any(reply.source != router for router in self._routers_of_port(original))
+        routers = list(self._routers_of_port(original))
+        if routers:
+            return any(reply.source != router for router in routers)
         has_wrong_source = reply.destination == original.source or reply.destination in retired
         return has_wrong_source and any(original.source in prefix for prefix in self._masqueraded())
 
@@ -179,8 +203,7 @@ class Rules:
         if any((listener.protocol, listener.port) == (protocol, packet.port) for listener in self.kept):
             return
         for found in self.exits:
-            is_at_address = packet.destination in self.ways[found.device][4].addresses
-            if is_at_address and found.forwards(protocol, packet.port):
+            if self.ways[found.device].is_forwarded(packet.destination, protocol, packet.port):
                 yield found.transits[0].router
 
 

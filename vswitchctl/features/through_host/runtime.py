@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls
 from vswitchctl.drivers.forwarding.cleanup import stop_forwarding
 from vswitchctl.drivers.forwarding.connections import delete_datagram_entries
-from vswitchctl.drivers.forwarding.exit_routes import find_default_way
-from vswitchctl.drivers.forwarding.listeners import Listener, find_listeners
-from vswitchctl.drivers.forwarding.routes import Address, Route, RouteLookup, RoutingEvents, WayOut
+from vswitchctl.drivers.forwarding.exit_routes import ExitWays, find_exit_ways
+from vswitchctl.drivers.forwarding.listeners import Listener
+from vswitchctl.drivers.forwarding.routes import Address, Route, RoutingEvents
 from vswitchctl.drivers.forwarding.table import NAME, Table, has_fib
 from vswitchctl.drivers.forwarding.witness import add_witnesses
 from vswitchctl.features.through_host.rules import Rules, join_ways
@@ -29,7 +29,7 @@ from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInput
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
-from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
+from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 
 LOG = logging.getLogger(__name__)
 
@@ -64,20 +64,21 @@ def _host_exits(topology: Topology) -> dict[str, HostExit]:
     return result
 
 
-Ways = Mapping[str, Mapping[int, WayOut]]
+Ways = Mapping[str, ExitWays]
 
 
 def _find_ways_out(exits: Collection[Exit]) -> Ways:
-    with RouteLookup() as lookup:
-        return {
-            found.device: {version: find_default_way(lookup, found, version) for version in INTERNET}
-            for found in exits
-        }
+    return {found.device: find_exit_ways(found) for found in exits}
+
+
+def _outer_devices(ways: Ways) -> frozenset[str]:
+    """Return the devices of the host that must forward IPv4 for the routers."""
+    return join_ways(ways, 4).devices.union(*(of_router.further for of_router in ways.values()))
 
 
 def _read_switches(ways: Ways) -> list[int]:
     """Return the forwarding settings that another program may change."""
-    ipv4 = (*sorted(join_ways(ways, 4).devices), *ways)
+    ipv4 = (*sorted(_outer_devices(ways)), *ways)
     return [
         *(sysctls.read(4, device) for device in ipv4),
         *(sysctls.read(6, device) for device in ("all", *sorted(join_ways(ways, 6).devices))),
@@ -141,10 +142,10 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         for item in items.values():
             for address in item.proxied:
                 proxies.update(
-                    (device, address) for device in ways[item.exit.device][address.version].devices
+                    (device, address) for device in ways[item.exit.device].default[address.version].devices
                 )
         routes.set_proxies({(socket.if_nametoindex(device), address) for device, address in proxies})
-        sysctls.set_ipv4_forwarding({*join_ways(ways, 4).devices, *ways})
+        sysctls.set_ipv4_forwarding({*_outer_devices(ways), *ways})
         sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, ip in proxies if ip.version == 6})
         self._seen = ways, _read_switches(ways)
         return problems
@@ -154,11 +155,10 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         return any(len(found.transits) > 1 for found in self._exits)
 
     def _load_rules(self, ways: Ways, kept: Collection[Listener]) -> None:
-        ipv4 = join_ways(ways, 4)
-        restricted = {device for device in ipv4.devices if not sysctls.is_foreign(4, device)}
+        restricted = {device for device in _outer_devices(ways) if not sysctls.is_foreign(4, device)}
         restricts_ipv6 = self._has_ipv6 and not sysctls.is_foreign(6, "all")
         rules = Rules(self._exits, ways, restricted, restricts_ipv6, kept, has_fib())
-        way = ipv4.joined(join_ways(ways, 6))
+        way = join_ways(ways, 4).joined(join_ways(ways, 6))
         # The source may also have changed while the daemon was stopped.
         retired = (way.addresses if self._sources is None else self._sources) - way.sources
         is_new = self._table.load(rules.text())
@@ -189,11 +189,10 @@ class HostForwarding(HostSetting[Owner, HostExit]):
 
 def _find_kept_ports(items: Mapping[Owner, HostExit], ways: Ways) -> dict[Owner, list[Listener]]:
     """Return the forwarded ports on which a program of root listens, such as the SSH server."""
-    kept = {}
-    for owner, (found, _, _) in items.items():
-        listeners = find_listeners(ways[found.device][4].addresses) if found.ports else ()
-        kept[owner] = [one for one in listeners if one.is_root and found.forwards(one.protocol, one.port)]
-    return kept
+    return {
+        owner: [listener for listener in ways[item.exit.device].find_listeners() if listener.is_root]
+        for owner, item in items.items()
+    }
 
 
 def _describe_kept_port(listener: Listener) -> Problem:

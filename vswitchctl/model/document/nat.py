@@ -122,6 +122,15 @@ class Forward(BaseModel):
             "address in the router's 'nat' key."
         ),
     )
+    host_address: OuterAddress | None = key(
+        None,
+        since="0.10.0",
+        schema=patterns.IPV4,
+        description=(
+            "The host's own IPv4 address on which a router with 'through_host' accepts the connections. "
+            "Default: the addresses of the device that has the default route."
+        ),
+    )
     check: Check | None = key(
         None,
         since="0.8.0",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from pydantic import StrictBool
+
 from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
@@ -40,7 +42,8 @@ class RouterRoute(Entity):
         examples=["192.0.2.1"],
         description=(
             "The IP address of the next hop. It must be in a subnet of one of the router's networks, unless "
-            "it is link-local or you set 'network'."
+            "it is link-local or you set 'network'. On a router with 'through_host', leave it out to open "
+            "a further network of the host."
         ),
     )
     network: Name | None = key(
@@ -57,6 +60,14 @@ class RouterRoute(Entity):
         description=(
             "The MAC address of the next hop, if the next hop is behind an uplink. Default: the daemon "
             "resolves the MAC address with ARP or neighbour discovery."
+        ),
+    )
+    through_host: StrictBool = key(
+        False,
+        since="0.10.0",
+        description=(
+            "If true, the exit host forwards to this subnet through any of its devices, such as a VPN. On a "
+            "router with 'through_host', leave out 'via' instead of writing this key. Default: false."
         ),
     )
 

@@ -20,7 +20,9 @@ def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterato
         keys = [field.key.partition(".")[0] for field in change.fields]
         is_route_of_node = change.kind == "route" and not Section.ROUTERS.has(change.entity)
         is_new_nic = change.action == "add" and change.kind in ("interface", "port group")
-        if change.kind in UNKNOWN_NEIGHBOURS or is_route_of_node:
+        # The file does not say what a further network of an exit host contains.
+        is_way_out = change.kind == "route" and "through_host" in keys
+        if change.kind in UNKNOWN_NEIGHBOURS or is_route_of_node or is_way_out:
             yield f"{change.kind} {change.name}"
         elif change.action == "change" or is_new_nic:
             yield from _unknown_keys(change.kind, change.name, keys)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from ipaddress import IPv4Network, IPv6Network, ip_address
+from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final, NamedTuple
 
 from vswitchctl.model.derived import GRAPH, derived
@@ -43,6 +43,8 @@ class Exit(NamedTuple):
     - `public` lists the floating IPs and IPv6 prefixes that the outside reaches without the host's NAT.
     - `unique_local` lists the IPv6 prefixes that the host masquerades.
     - `ports` has the protocol and the ports of each forward on the host's own address.
+    - `port_addresses` has the address of each of these forwards that names one.
+    - `opened` lists the prefixes to which the host forwards through any device.
     """
 
     router: str
@@ -55,6 +57,8 @@ class Exit(NamedTuple):
     public: tuple[AnyNetwork, ...]
     unique_local: tuple[IPv6Network, ...]
     ports: tuple[tuple[str, str], ...]
+    port_addresses: tuple[tuple[tuple[str, str], IPv4Address], ...] = ()
+    opened: tuple[AnyNetwork, ...] = ()
 
     @property
     def host_addresses(self) -> frozenset[str]:
@@ -134,4 +138,10 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
         ports=tuple(
             (forward.protocol, forward.port) for forward in router.forwards if forward.address in on_host
         ),
+        port_addresses=tuple(
+            ((forward.protocol, forward.port), IPv4Address(forward.host_address))
+            for forward in router.forwards
+            if forward.host_address
+        ),
+        opened=tuple(ip_network(route.to) for route in router.routes if route.through_host),
     )

@@ -83,6 +83,7 @@ def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
         "transit": _property_schema("Transit", _TRANSIT, subnets, patterns.PREFIXED, _NULL),
         "bridge": _property_schema("Bridge", _ROUTER_BRIDGE, name, _NULL),
     }
+    definitions["RouterRoute"]["required"].remove("via")
     for kind, model in NODE_KINDS.items():
         keys = definitions[model.__name__]["properties"]
         keys["bridge"] = _property_schema("Bridge", _NODE_BRIDGE, name, _NULL)

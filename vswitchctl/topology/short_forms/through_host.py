@@ -61,6 +61,7 @@ def expand_through_host(expansion: Expansion, bridges: HostBridges) -> None:
             key, message, remedy = error.args
             expansion.report(Origin(("routers", name, key), router.places[key]), message, remedy)
             plain = plain.without("forwards").without("floating").without("nat").without("outside")
+            plain = plain.without("routes")
         expansion.replace("routers", name, plain)
 
 
@@ -85,11 +86,12 @@ def _connect(
         if added in expansion.data[section]:
             message = f"this key adds '{added}' to '{section}', but that name is already used"
             raise _Refused("through_host", message, "rename the router or the other object")
-    routes = _written_routes(router, transits)
+    mac = exit_mac(str(topology), uplink)
+    routes = _written_routes(router, transits, mac)
     for subnet in transits:
         route = {"to": DEFAULT_ROUTES[subnet.version][0], "via": str(subnet[1])}
         expansion.origins["routers", name, "routes", len(routes)] = ("routers", name, "through_host")
-        routes.put(mark({**route, "mac": exit_mac(str(topology), uplink)}, place), place)
+        routes.put(mark({**route, "mac": mac}, place), place)
     for key, value in (("outside", network), ("nat", str(transits[0][2])), ("routes", routes)):
         plain.put(key, value, place)
     for key in ("outside", "nat"):
@@ -168,7 +170,7 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
     return list(transits.values()) if has_ipv6 else [transits[4]]
 
 
-def _written_routes(router: MarkedDict, transits: list[AnyNetwork]) -> MarkedList:
+def _written_routes(router: MarkedDict, transits: list[AnyNetwork], mac: str) -> MarkedList:
     """Return a copy of the router's own routes, none of which may be a default route."""
     written = router.get("routes")
     place = router.places.get("routes", router.place)
@@ -178,8 +180,23 @@ def _written_routes(router: MarkedDict, transits: list[AnyNetwork]) -> MarkedLis
         if isinstance(route, MarkedDict) and route.get("to") in defaults:
             message = "a router with 'through_host' already has a default route, which leads to the host"
             raise _Refused("routes", message, "remove the default route")
-        routes.put(route, written.places[number] if isinstance(written, MarkedList) else place)
+        needs_hop = isinstance(route, MarkedDict) and route.keys() == {"to"}
+        completed = _leading_to_host(route, transits, mac) if needs_hop else route
+        routes.put(completed, written.places[number] if isinstance(written, MarkedList) else place)
     return routes
+
+
+def _leading_to_host(route: MarkedDict, transits: list[AnyNetwork], mac: str) -> MarkedDict:
+    """Return a copy of a route without a next hop, which opens a further network of the host."""
+    version = 6 if ":" in str(route["to"]) else 4
+    transit = next((subnet for subnet in transits if subnet.version == version), None)
+    if transit is None:
+        message = f"the route to {shown(route['to'])} needs IPv6, which the router does not have"
+        raise _Refused("routes", message, "give one of its networks an IPv6 gateway, or remove the route")
+    completed = copy_of(route)
+    for key, value in (("via", str(transit[1])), ("mac", mac), ("through_host", True)):
+        completed.put(key, value, route.places["to"])
+    return completed
 
 
 def _items(value: object) -> list[Any]:

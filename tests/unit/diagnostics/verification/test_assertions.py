@@ -401,6 +401,20 @@ def test_a_claim_that_the_file_cannot_settle_is_undecided(kind, keys, words):
     assert "cannot be decided" in error and words in error
 
 
+def test_the_model_knows_the_further_ways_of_an_exit_host():
+    router = with_router(
+        "through_host: true, routes: {to: 10.20.0.0/16}, "
+        'forwards: [{port: 2222, to: "app1:22", host_address: 192.168.7.1}, {port: 443, to: app1}]'
+    )
+    assert asserting("always", "from: {network: web}, to: 10.20.0.5", router) == []
+    assert "is broken" in asserting("never", "from: {network: web}, to: 10.20.0.5", router)[0]
+    assert "cannot be decided" in asserting("always", "from: {network: web}, to: 10.21.0.5", router)[0]
+    inbound = "from: outside, to: {network: app}, protocol: tcp, ports: "
+    assert asserting("always", f"{inbound}443", router) == []
+    assert "private address of its host" in asserting("always", f"{inbound}22", router)[0]
+    assert "is broken" in asserting("never", f"{inbound}22", router)[0]
+
+
 CLAIMING = """\
 name: claiming
 networks:

@@ -44,6 +44,20 @@ def test_the_stored_form_loads_as_the_same_topology():
     assert load_text(stored, "json").require() == topology
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        FILE.replace(EXIT, f"{EXIT}, routes: {{to: 10.20.0.0/16}}"),
+        FILE.replace("to: web1", "to: web1, host_address: 10.9.0.1"),
+    ],
+)
+def test_a_further_way_is_stored_and_needs_the_release_that_opens_it(text):
+    topology = load_text(text).require()
+    stored = json.dumps(topology.model_dump(mode="json", by_alias=True, exclude_defaults=True))
+    assert load_text(stored, "json").require() == topology
+    assert "0.10.0" in [release.version for release in required_releases(topology)]
+
+
 def test_a_router_without_ipv6_leaves_the_ipv6_of_the_host_alone():
     text = FILE.replace("[db]}", f"[db], {EXIT}}}")
     assert [len(found.transits) for found in find_exits(load_text(text).require())] == [2, 1]
@@ -57,6 +71,19 @@ def test_a_router_without_ipv6_leaves_the_ipv6_of_the_host_alone():
         (EXIT, f"{EXIT}, nat: 192.0.2.1", "routers.edge.nat", "cannot have 'nat'"),
         (EXIT, f"{EXIT}, outside: db", "routers.edge.outside", "cannot have 'outside'"),
         (EXIT, f"{EXIT}, routes: {{to: default, via: 10.1.0.9}}", "routers.edge.routes", "a default route"),
+        ("[db]}", f"[db], {EXIT}, routes: {{to: 'fd00:9::/64'}}}}", "routers.back.routes", "needs IPv6"),
+        (
+            "[db]}",
+            "[db], routes: [{to: 10.9.0.0/16, via: 10.2.0.9, through_host: true}]}",
+            "routers.back.routes[0]",
+            "exit host",
+        ),
+        (
+            "to: web1}",
+            "to: web1, host_address: 127.0.0.1}",
+            "routers.edge.forwards[0].host_address",
+            "cannot forward",
+        ),
         (EXIT, f"{EXIT}, transit: 10.9.0.0/31", "routers.edge.transit", "at least four addresses"),
         (EXIT, f"{EXIT}, bridge: br9", "routers.edge.bridge", "has no bridge 'br9'"),
         ("[db]}", "[db], transit: 10.9.0.0/30}", "routers.back.transit", "needs 'through_host'"),

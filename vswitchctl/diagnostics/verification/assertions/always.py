@@ -29,6 +29,7 @@ from vswitchctl.diagnostics.verification.assertions.outside import (
     OUTSIDE,
     internet,
     may_be_behind_exit_host,
+    privately_forwarded,
     undeclared_addresses,
 )
 from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
@@ -46,7 +47,12 @@ from vswitchctl.model.entity_id import Section
 _UNKNOWN_ROUTE = Outcome(
     "undecided",
     "'to' has private addresses, which an exit host forwards to only if its default route leads there",
-    remedy="select only public addresses, or test the path with 'vswitchctl trace' instead",
+    remedy="select only public addresses, or list their subnet under the router's 'routes' without 'via'",
+)
+_PRIVATE_FORWARD = Outcome(
+    "undecided",
+    "the router has a port forward on a private address of its host, which 'from' may not reach",
+    remedy="test the path with 'vswitchctl trace' instead",
 )
 
 
@@ -80,9 +86,14 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
                 broken = next(_failures(site, sender, receiver, wanted, pair), None)
                 if broken:
                     return broken
-    if is_checked and outer_receivers is not None and _may_be_closed(site, senders, outer_receivers):
-        return _UNKNOWN_ROUTE
-    return HOLDS if is_checked else NO_PAIR
+    outcome = HOLDS
+    if not is_checked:
+        outcome = NO_PAIR
+    elif outer_receivers is not None and _may_be_closed(site, senders, outer_receivers):
+        outcome = _UNKNOWN_ROUTE
+    elif outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
+        outcome = _PRIVATE_FORWARD
+    return outcome
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -94,9 +105,19 @@ def _up_to_controller(station: Station) -> Outcome:
 
 def _may_be_closed(site: Site, senders: Sequence[_Side], outer: _Side) -> bool:
     """Check whether the packets may have to pass an exit host that does not forward to their destinations."""
-    parties = chain.from_iterable(sender.parties for sender in senders)
-    uses_exit = any(site.ways.has_exit_host(party.port.network) for party in parties)
-    return uses_exit and may_be_behind_exit_host(site.topology, outer.addresses)
+    networks = _networks_with_exit(site, senders)
+    return any(may_be_behind_exit_host(site.topology, name, outer.addresses) for name in networks)
+
+
+def _may_be_out_of_reach(site: Site, receivers: Sequence[_Side], wanted: Ranges) -> bool:
+    """Check whether the packets may need a port forward that only the neighbours of the exit host reach."""
+    networks = _networks_with_exit(site, receivers)
+    return any(privately_forwarded(site.topology, name) & wanted for name in networks)
+
+
+def _networks_with_exit(site: Site, sides: Sequence[_Side]) -> list[str]:
+    parties = chain.from_iterable(side.parties for side in sides)
+    return list(filter(site.ways.has_exit_host, {party.port.network for party in parties}))
 
 
 def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:

@@ -18,6 +18,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     subnets,
 )
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
+from vswitchctl.diagnostics.verification.assertions.services import services
 from vswitchctl.diagnostics.verification.assertions.stations import (
     Label,
     Port,
@@ -29,6 +30,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
+from vswitchctl.topology.queries.nat import split_port
 from vswitchctl.topology.queries.routing import next_hop_network, router_of
 from vswitchctl.topology.queries.through_host import find_exits
 
@@ -48,10 +50,21 @@ def internet(topology: Topology) -> Ranges:
     return (_PUBLIC - own) & undeclared_addresses(topology)
 
 
-def may_be_behind_exit_host(topology: Topology, addresses: Ranges) -> bool:
-    """Check whether outside addresses may be in a network of an exit host that it keeps closed."""
-    own = subnets(subnet for network in topology.networks.values() for subnet in network.subnets)
-    return bool(find_exits(topology)) and bool(addresses - _PUBLIC - own)
+def may_be_behind_exit_host(topology: Topology, network: str, addresses: Ranges) -> bool:
+    """Check whether outside addresses may be in a network that the exit host of `network` keeps closed."""
+    own = subnets(subnet for declared in topology.networks.values() for subnet in declared.subnets)
+    exits = [found for found in find_exits(topology) if found.router == router_of(topology).get(network)]
+    return any(addresses - _PUBLIC - own - subnets(found.opened) for found in exits)
+
+
+def privately_forwarded(topology: Topology, network: str) -> Ranges:
+    """Return the services that a network's router forwards from a private address of its exit host."""
+    found = NOTHING
+    for forward in topology.routers[router_of(topology)[network]].forwards:
+        if forward.host_address and single_addresses([forward.host_address]) - _PUBLIC:
+            inside = [split_port(topology, text)[1] or forward.port for text in forward.to]
+            found |= services(forward.protocol, [forward.port, *inside], 4)
+    return found
 
 
 @derived(*GRAPH)
