@@ -26,6 +26,7 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.layout_and_policy import without_policy
+from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.topology.similar_names import list_some
 
 _NOUNS: Final = {"tag": "VLAN tag", "vlan": "VLAN tag", "vni": "VNI"}
@@ -79,9 +80,8 @@ def _allocate(
     try:
         tags = allocate_tags(topology, kept("tag", before.tags, networks), held["tag"])
         vnis = allocate_vnis(topology, kept("vni", before.vnis, networks), claims.vnis(), held["vni"])
-        zones = allocate_zones(
-            topology, kept("zone", before.zones, endpoints | moved), claims.zones(), held["zone"], home
-        )
+        kept_zones = kept("zone", before.zones, endpoints | moved) | _renamed_routers(before, topology)
+        zones = allocate_zones(topology, kept_zones, claims.zones(), held["zone"], home)
         meters = allocate_meters(topology, kept("meter", before.meters, endpoints), held["meter"])
     except NoNumberLeft as error:
         if not travelling and not freed:
@@ -133,6 +133,20 @@ def _moved_with_shared_zone(before: Stored, topology: Topology) -> set[str]:
         for user, host in zone_users(topology).items()
         if hosts.get(user, host) != host and users[before.zones.get(user, 0)] > 1
     }
+
+
+def _renamed_routers(before: Stored, topology: Topology) -> dict[str, int]:
+    """Return the zone of each renamed NAT router by its new ID, so that it keeps its connections."""
+    old = before.topology
+    added = [Section.ROUTERS.id(name) for name in topology.routers if name not in old.routers]
+    removed = [Section.ROUTERS.id(name) for name in old.routers if name not in topology.routers]
+    zones: dict[str, int] = {}
+    for former in filter(before.zones.__contains__, removed):
+        for router in added:
+            if holder_of(topology, router).renames(holder_of(old, former)):
+                zones.setdefault(router, before.zones[former])
+                break
+    return zones
 
 
 def _returning_networks(

@@ -7,7 +7,8 @@ reassigned in three steps:
 2. When no bridge uses the zone for the old holder any more, the pass flushes the zone.
 3. The pass installs the flows that use the zone for the new holder.
 
-A router whose subnet passes to another network loses only the connections of that subnet in step 2.
+A router whose subnet passes to another network loses only the connections of that subnet in step 2. A router
+that is only renamed keeps its zone without these steps.
 
 If a pass is interrupted, the new holder stays blocked, and the next pass repeats the steps.
 """
@@ -40,6 +41,13 @@ def _find(holders: Collection[Holder], user: int) -> Holder | None:
     return None
 
 
+def _find_renamed(holders: Collection[Holder], former: Holder | None) -> Holder | None:
+    for holder in holders:
+        if former is not None and holder.renames(former):
+            return holder
+    return None
+
+
 class Zones:
     """Tracks whose connections are in each conntrack zone.
 
@@ -58,6 +66,8 @@ class Zones:
         self.to_block: set[str] = set()
         """The topologies that have lost a zone, but may still have flows that use it."""
         self._users: dict[int, int] = {}
+        self._former_names: dict[int, int] = {}
+        """The cookie that the user of a zone had before a rename. Unscanned bridges may still have it."""
         self._file = file or HolderFile()
         self._records: dict[int, Holder] = dict(self._file.read())
         self._declared: HostZones | None = None
@@ -80,7 +90,7 @@ class Zones:
         self.seen.add(bridge)
         uses = zone_uses(flows)
         for zone, user in uses:
-            if self._users.setdefault(zone, user) != user:
+            if self._users.setdefault(zone, user) != user and self._former_names.get(zone) != user:
                 self._users[zone] = NO_USER  # The zone has the connections of two users.
                 self._mixed.add(zone)
                 self.to_block.update(claim.owner.topology for claim in self._claims(zone))
@@ -103,10 +113,14 @@ class Zones:
                 continue
             claim = _find(self._declared.claims(zone), user)
             former = record if record is not None and cookie(record.owner) == user else claim
+            claim = claim or _find_renamed(self._declared.claims(zone), former)
             if former is not None and former.owner.topology in self._frozen:
                 holders[zone] = former
             elif claim is not None and claim in self._declared.entitled(zone) and claim.continues(former):
                 holders[zone] = claim
+                if cookie(claim.owner) != user:
+                    self._former_names[zone] = user
+                    self._users[zone] = cookie(claim.owner)
             else:
                 # The record stays until the flush, so that a restart in between gives the same result.
                 self._users[zone] = NO_USER
@@ -159,6 +173,7 @@ class Zones:
         for zone, user in uses:
             self._users[zone] = user
             self._records.pop(zone, None)
+            self._former_names.pop(zone, None)
             self._mixed.discard(zone)
         self._review([zone for zone, _ in uses])
 

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.samples.changed_shop import SHOP
 from tests.support.samples.named_vms import edited_text, member
 from tests.support.samples.shared_zone import two_hosts
-from tests.support.simulation.compiled import compiled_with_ports
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.pipeline.cookies import cookie
@@ -91,3 +92,18 @@ def test_only_one_of_two_claims_gets_a_zone() -> None:
     zones.flushed([winner])
     (loser,) = zones.not_flushed([RED, BLUE])
     assert zones.is_contested(loser) and not zones.grantable([RED, BLUE])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_kept"),
+    [("edge", "edge", True), ("tenant: shop", "tenant: blue", False), ("lan", "other", False)],
+)
+def test_a_renamed_router_keeps_its_zone_only_with_its_tenant_and_a_network(
+    old: str, new: str, is_kept: bool
+) -> None:
+    text = SHOP.replace("edge", "border").replace(old, new).replace("{shop: {}}", "[shop, blue]")
+    zones = Zones()
+    follow(zones, allocated(load_text(SHOP).require(), zones={"routers/edge": 7}, home="hv1"))
+    zones.flushed([(7, cookie(Owner("shop", "routers/edge")))])
+    follow(zones, allocated(load_text(text).require(), zones={"routers/border": 7}, home="hv1"))
+    assert bool(zones.not_flushed([(7, cookie(Owner("shop", "routers/border")))])) != is_kept

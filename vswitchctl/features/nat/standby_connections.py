@@ -100,13 +100,14 @@ class NatStandby(Worker, Watcher):
         self._loop = loop
         self._peers = peers
         self._appctl = appctl
-        self._copies: dict[Owner, _Copy] = {}
-        self._zones: dict[Owner, tuple[int, Holder]] = {}
-        self._due: dict[Owner, float] = {}
+        self._zones: dict[int, Holder] = {}
+        """The router of each zone. The state below is kept by zone, so that it outlasts a rename."""
+        self._copies: dict[int, _Copy] = {}
+        self._due: dict[int, float] = {}
         """The time of the next copy of each router for which this host is a standby host."""
-        self._predecessors: dict[Owner, str] = {}
+        self._predecessors: dict[int, str] = {}
         """The other host that has last translated for each router."""
-        self._catch_up_ends: dict[Owner, float] = {}
+        self._catch_up_ends: dict[int, float] = {}
         """The time until which this host copies for each router that it has taken over."""
         self._interruptions = deque[Owner]()
         """The networks whose gateway has stopped here, even if it is back when the worker looks."""
@@ -138,14 +139,14 @@ class NatStandby(Worker, Watcher):
         self._has_notice = False
         snapshot = self._loop.snapshot()
         routers = tuple(list_local_routers(self._read(), self._loop.host))
-        self._forget_former_holders({local.holder.owner: (local.zone, local.holder) for local in routers})
+        self._forget_former_holders({local.zone: local.holder for local in routers})
         waits = []
         for local in routers:
             owner = local.holder.owner
             network = local.router.network
             is_active = local.seat.is_active(network, snapshot)
             if not is_active or Owner(owner.topology, Section.NETWORKS.id(network)) in interrupted:
-                self._catch_up_ends.pop(owner, None)
+                self._catch_up_ends.pop(local.zone, None)
             wait = (
                 self._catch_up(local, snapshot) if is_active else self._stand_by(local, snapshot, has_notice)
             )
@@ -155,68 +156,72 @@ class NatStandby(Worker, Watcher):
 
     def _stand_by(self, local: LocalRouter, snapshot: Snapshot, has_notice: bool) -> float | None:
         """Copy from the active host if this host may be the next one. Return the seconds to wait."""
-        owner = local.holder.owner
+        zone = local.zone
+        topology = local.holder.owner.topology
         network = local.router.network
         state = local.seat.state(snapshot)
         first, *others = (candidate.host for candidate in local.seat.ranking(network, snapshot))
-        if first != self._loop.host and not (state.is_pinned and owner in self._predecessors):
-            self._predecessors[owner] = first
+        if first != self._loop.host and not (state.is_pinned and zone in self._predecessors):
+            self._predecessors[zone] = first
         is_waiting = state.standing in (Standing.RETURNING, Standing.CUT_OFF) and self._loop.host in others
         is_next = others[:1] == [self._loop.host] or is_waiting
         # A copy could replace an entry that the successor has not fetched yet.
-        if not is_next or (owner.topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
-            self._due.pop(owner, None)
+        if not is_next or (topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
+            self._due.pop(zone, None)
             return None
         now = time.monotonic()
-        copy = self._copies.get(owner)
-        if copy is None or copy.source != first or owner not in self._due:
-            self._due[owner] = now
+        copy = self._copies.get(zone)
+        if copy is None or copy.source != first or zone not in self._due:
+            self._due[zone] = now
         elif has_notice:
-            self._due[owner] = min(self._due[owner], max(now, copy.copied_at + COPY_INTERVAL))
-        if now >= self._due[owner]:
+            self._due[zone] = min(self._due[zone], max(now, copy.copied_at + COPY_INTERVAL))
+        if now >= self._due[zone]:
             is_done = self._copy_router(local, first, is_active=False)
-            is_notified = not snapshot.fact(ELECTIONS).get(owner.topology, Election()).has_older_peers
-            is_idle = is_done and is_notified and not self._copies[owner].connections
-            self._due[owner] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
-        return self._due[owner] - now
+            is_notified = not snapshot.fact(ELECTIONS).get(topology, Election()).has_older_peers
+            is_idle = is_done and is_notified and not self._copies[zone].connections
+            self._due[zone] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
+        return self._due[zone] - now
 
     def _catch_up(self, local: LocalRouter, snapshot: Snapshot) -> float | None:
         """Copy from the previous active host after a takeover. Return the seconds until the next copy."""
-        owner = local.holder.owner
+        zone = local.zone
         now = time.monotonic()
-        self._due.pop(owner, None)
-        if now >= self._catch_up_ends.setdefault(owner, now + CATCH_UP_TIME):
-            self._copies.pop(owner, None)
-            self._predecessors.pop(owner, None)
+        self._due.pop(zone, None)
+        if now >= self._catch_up_ends.setdefault(zone, now + CATCH_UP_TIME):
+            self._copies.pop(zone, None)
+            self._predecessors.pop(zone, None)
             return None
         heard = local.seat.heard(snapshot)
         peers = local.seat.peers(local.router.network)
         alive = [peer.host for peer in peers if heard_standing(peer.mark, heard) is not None]
-        predecessor = self._predecessors.get(owner)
+        predecessor = self._predecessors.get(zone)
         if predecessor in alive:
             self._copy_router(local, predecessor, is_active=True)
         elif predecessor is None and alive:
             # The next standby host may have been active without this host noticing.
             if not self._copy_router(local, alive[0], is_active=True):
-                self._catch_up_ends[owner] = now + CATCH_UP_TIME
+                self._catch_up_ends[zone] = now + CATCH_UP_TIME
                 return RETRY_SECONDS
-            self._catch_up_ends[owner] = now
+            self._catch_up_ends[zone] = now
         return CATCH_UP_INTERVAL
 
-    def _forget_former_holders(self, zones: dict[Owner, tuple[int, Holder]]) -> None:
-        """Drop the copies of each router that has lost its zone, because a refresh would restore them."""
-        for owner, (zone, former) in self._zones.items():
-            new_zone, holder = zones.get(owner, (None, former))
-            if new_zone != zone or not holder.continues(former):
-                for known in (self._copies, self._due, self._predecessors, self._catch_up_ends):
-                    known.pop(owner, None)
+    def _forget_former_holders(self, zones: dict[int, Holder]) -> None:
+        """Drop the copies of each zone that has lost connections, because a refresh would restore them."""
+        for zone, former in self._zones.items():
+            subnets = zones[zone].reassigned_subnets(former) if zone in zones else None
+            if subnets != []:
+                self._copies.pop(zone, None)
+                self._due.pop(zone, None)
+            if subnets is None:
+                self._predecessors.pop(zone, None)
+                self._catch_up_ends.pop(zone, None)
         self._zones = zones
 
     def _copy_router(self, local: LocalRouter, source: str, *, is_active: bool) -> bool:
         """Copy the NAT connections of a router from the host `source`, and return True on success."""
-        owner = local.holder.owner
+        zone = local.zone
         table = connection_table(self._loop, self._appctl)
-        last_copy = self._copies.get(owner)
+        last_copy = self._copies.get(zone)
         if table is None:
             return False
         if last_copy is None or last_copy.source != source:
@@ -224,16 +229,16 @@ class NatStandby(Worker, Watcher):
         try:
             copy = self._transfer(table, local, last_copy, is_active)
         except VswitchctlError as error:
-            if last_copy.reading or owner not in self._copies:
+            if last_copy.reading or zone not in self._copies:
                 LOG.warning(
                     "cannot copy the NAT connections from host %s: %s",
                     source,
                     error,
-                    extra=about(owner),
+                    extra=about(local.holder.owner),
                 )
-            self._copies[owner] = _Copy(source)
+            self._copies[zone] = _Copy(source)
             return False
-        self._copies[owner] = copy._replace(copied_at=time.monotonic())
+        self._copies[zone] = copy._replace(copied_at=time.monotonic())
         return True
 
     def _transfer(self, table: Conntrack, local: LocalRouter, known: _Copy, is_active: bool) -> _Copy:

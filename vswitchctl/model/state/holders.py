@@ -38,8 +38,8 @@ class Holder(NamedTuple):
     def continues(self, former: Holder | None) -> bool:
         """Check whether this holder may keep the state that `former` has left under a number.
 
-        A router keeps its state when it gains or loses a network, but not when inside addresses pass from one
-        network to another.
+        A router keeps its state when it is renamed, or gains or loses a network, but not when inside
+        addresses pass from one network to another.
         """
         if former is None:
             return False
@@ -47,9 +47,16 @@ class Holder(NamedTuple):
             return True
         return self.reassigned_subnets(former) == []
 
+    def renames(self, former: Holder) -> bool:
+        """Check whether this is the router `former` under a new name: it has one of the same networks."""
+        is_same_scope = (self.owner.topology, self.tenant) == (former.owner.topology, former.tenant)
+        return (
+            is_same_scope and self.owner != former.owner and not set(self.subnets).isdisjoint(former.subnets)
+        )
+
     def reassigned_subnets(self, former: Holder) -> list[IPv4Network | IPv6Network] | None:
         """Return a router's former subnets that pass to another network, or None if all state must go."""
-        if (self.owner, self.identity) != (former.owner, former.identity):
+        if self.identity != former.identity or not (self.owner == former.owner or self.renames(former)):
             return None
         reassigned = []
         for subnet, network in set(self.subnets).difference(former.subnets):

@@ -102,6 +102,20 @@ def test_a_successor_copies_until_the_handover_is_over(monkeypatch: pytest.Monke
     assert standby.hears(THIRD, leaving=FIRST, answers=True, after=CATCH_UP_TIME) == []
 
 
+def test_a_successor_knows_its_predecessor_after_the_router_is_renamed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    standby = Standby(monkeypatch, FIRST)
+    renamed = {name.replace("red", "old"): router for name, router in TOPOLOGY.routers.items()}
+    current = standby.stored
+    standby.stored = allocated(TOPOLOGY.model_copy(update={"routers": renamed}))
+    standby.standing = Standing.RETURNING
+    standby.hears(THIRD)
+    standby.stored = current
+    standby.standing = Standing.READY
+    assert standby.hears(SECOND, THIRD, answers=True) == [THIRD]
+
+
 def test_a_host_on_probation_copies_although_it_ranks_last(monkeypatch: pytest.MonkeyPatch) -> None:
     back = Standby(monkeypatch, FIRST)
     back.standing = Standing.RETURNING
