@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.support.database.clients import Open, connect
@@ -10,8 +12,10 @@ from tests.support.samples.moving_vm import NIC, topology
 from tests.support.waiting import until
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
+from vswitchctl.planning.proposal import with_joined_nics_and_moves
 
 __all__ = ["connect"]
 
@@ -68,3 +72,20 @@ def test_a_guest_that_comes_is_no_change_of_the_intent(connect: Open) -> None:
     until(lambda: told, "its arrival is reported")
     assert told == ["arrivals"]
     assert store.read() is before
+
+
+@pytest.mark.parametrize(("host", "expected"), [("hv1", "br2"), ("hv4", "new")])
+def test_a_migrated_guest_stays_if_its_bridge_is_only_renamed(
+    connect: Open, host: str, expected: str
+) -> None:
+    store = connect(host="hv1")
+    store.write(topology(), {})
+    store.report_guests([MOVE], [])
+    document = json.loads(topology().model_dump_json(exclude_unset=True).replace("br1", "new"))
+    document["nodes"]["new"]["host"] = host
+    document["hosts"]["hv4"] = {"address": "192.0.2.4"}
+    changed = Topology.model_validate(document)
+    planned = with_joined_nics_and_moves(Stored(changed, 1, {}), store.read()["t"])
+    store.write(changed, {})
+    assert bridge(store) == expected
+    assert set(planned.topology.links) == set(store.read()["t"].topology.links)

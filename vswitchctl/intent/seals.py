@@ -24,6 +24,7 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.model.topology import Topology, Vm, may_move
 from vswitchctl.topology.queries.current_hosts import find_declared_switches, find_last_move
+from vswitchctl.topology.queries.renamed_bridges import follow_renamed_bridge
 
 
 def select_open_handovers(server: str) -> Mapping[str, Set[str]]:
@@ -114,6 +115,7 @@ def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterat
 
     The rows of a migration that the change ends are deleted, or a later change could revive it. If the change
     removes a host, the other migrations are sealed at once, because that host's handovers vanish with it.
+    So is a migration whose bridge is renamed, because only the cluster can write the new name for all hosts.
     """
     moves = _group_by_node(move_ids(replica.tables, after.name))
     stored = replica.documents().get(after.name) if moves else None
@@ -126,13 +128,15 @@ def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterat
         last = find_last_move(node_moves, homes.get(name, ""), bases.get(name, ""))
         if last is None:
             continue
-        is_in_place = may_move(after.nodes.get(name)) and new_bases.get(name) == last.base
+        followed = follow_renamed_bridge(last, before, after)
+        loses_host = last.host != CLUSTER and not before.hosts.keys() <= after.hosts.keys()
+        is_in_place = may_move(after.nodes.get(name)) and new_bases.get(name) == followed.base
         if name in before.nodes and not is_in_place:
             yield delete_rows(MOVE, topology=after.name, node=name)
         elif last.to not in after.hosts:
             yield delete_rows(MOVE, host=CLUSTER, topology=after.name, node=name)
-        elif last.host != CLUSTER and not before.hosts.keys() <= after.hosts.keys():
-            yield from assign_node(last._replace(host=CLUSTER), node_moves)
+        elif loses_host or followed != last:
+            yield from assign_node(followed._replace(host=CLUSTER), node_moves)
 
 
 def _group_by_node(moves: Iterable[Move]) -> defaultdict[str, list[Move]]:

@@ -18,6 +18,7 @@ from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, 
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.queries.current_hosts import apply_migrations
+from vswitchctl.topology.queries.renamed_bridges import follow_renamed_bridge
 
 FIRST_RELEASE: Final = (0, 6, 0)
 """Daemons older than this release need the complete topology to plan a change, not just the difference."""
@@ -50,8 +51,9 @@ def with_joined_nics_and_moves(candidate: Stored, known: Stored | None) -> Store
         return candidate
     if known.disconnected:  # A change cannot add a dangling reference, but it may leave one.
         candidate = DanglingReferences()(candidate)
+    moves = [follow_renamed_bridge(move, known.topology, candidate.topology) for move in known.moves]
     return apply_migrations(
-        with_joined_nics(replace(candidate, failed=known.failed), known.joined_nics), known.moves
+        with_joined_nics(replace(candidate, failed=known.failed), known.joined_nics), moves
     )
 
 
