@@ -110,7 +110,7 @@ CASES = {
     "renamed bridge": Case("br-two", "br-new", kinds="recreated"),
     "renamed network": Case("back", "rear", unknown="forward", kinds="recreated"),
     "renamed tenant": Case("red", "green", unknown="nat floating forward", kinds="recreated"),
-    "renamed router": Case("edge", "border", unknown="nat floating forward"),
+    "renamed router": Case("edge", "border"),
 }
 
 
@@ -203,6 +203,22 @@ def test_the_plan_announces_the_connections_that_are_cut(
     assert cut == set(case.cut.split())
     assert unknown == set(case.unknown.split())
     assert set(case.kinds.split()) == {entry["kind"] for entry in entries} & {"recreated", "unplugged"}
+
+
+def test_a_removed_forward_that_keeps_the_port_is_no_certain_cut(
+    stack: Stack, held: dict[str, Held], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "site.yaml"
+    file.write_text(SITE.replace("forwards: [", 'forwards: [{port: 25, to: "web1:eth0:25"}, '))
+    stack.apply(file)
+    monkeypatch.setitem(PATHS, "same port", ("isp", "198.51.100.10", 25, "web1", 25))
+    with ExitStack() as cleanup:
+        held["same port"] = hold(cleanup, "same port")
+        file.write_text(SITE)
+        reply = stack.json("apply", str(file), "--yes")
+        assert not listed(reply, "connections", held)
+        assert listed(reply, "unknown", held) == {"same port"}
+        assert survivors(held, set(held)) == set(held)
 
 
 @pytest.mark.default

@@ -75,11 +75,30 @@ def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bo
     """Yield a heading and a line for each interruption of traffic."""
     if interruptions:
         yield [("Interruptions:", "bold")]
-    shown = interruptions if verbose else interruptions[:MAX_LINES]
+    new_macs = [entry for entry in interruptions if entry.kind == "mac-changes"]
+    joins_macs = len(new_macs) > 1 and not verbose
+    listed = [entry for entry in interruptions if entry.kind != "mac-changes" or not joins_macs]
+    shown = listed if verbose else listed[:MAX_LINES]
     for entry in shown:
         yield [(f"  {entry.message}", "yellow" if entry.kind == "unknown" else "red")]
-    if len(shown) < len(interruptions):
-        yield [(f"  and {len(interruptions) - len(shown)} more; --verbose lists all", "red")]
+    if len(shown) < len(listed):
+        yield [(f"  {_describe_omitted(listed[len(shown) :])}; --verbose lists all", "red")]
+    if joins_macs:
+        addresses = {address for entry in new_macs for address in entry.addresses}
+        yield [
+            (f"  changes and announces the MAC address of {len(addresses)} IP addresses on the LAN", "red")
+        ]
+
+
+def _describe_omitted(omitted: Sequence[InterruptionView]) -> str:
+    """Count the entries that a long list leaves out, and their connections."""
+    cuts = []
+    for kind, verb in (("connections", "cut"), ("unknown", "may cut")):
+        count = sum(entry.count for entry in omitted if entry.kind == kind)
+        if count:
+            cuts.append(f"{verb} {counted(count, 'open connection')}")
+    text = f"and {len(omitted)} more"
+    return f"{text}, which {' and '.join(cuts)}" if cuts else text
 
 
 def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:

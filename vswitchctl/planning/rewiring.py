@@ -163,6 +163,16 @@ class Rewiring:
     def _network_after(self, name: str | None) -> str:
         return self.renamed_networks.get(name, name) if name else ""
 
+    @cached_property
+    def removed_leaves(self) -> frozenset[str]:
+        """Return the removed networks through which no router sends the traffic of other networks."""
+        if self.is_unchanged:
+            return frozenset()
+        removed = {name for name in self.old.networks if self._network_after(name) not in self.new.networks}
+        for router in self.old.routers.values():
+            removed -= {*router.connects, router.outside}
+        return frozenset(removed)
+
     def changes_network(self, end: str) -> bool:
         """Check whether an interface moves to another network. A renamed network is the same one."""
         old = self.interfaces[end].network
@@ -206,7 +216,7 @@ class Rewiring:
         return frozenset(networks)
 
     def _keeps_routes(self, old: Router, new: Router) -> bool:
-        networks = set(map(self._network_after, (*old.networks, *old.connects)))
+        networks = set(map(self._network_after, (*old.networks, *old.connects))) - self.removed_leaves
         routes = {(route.to, route.via) for route in new.routes}
         return (
             networks <= {*new.networks, *new.connects}
@@ -237,7 +247,8 @@ class Rewiring:
     def _replaces(self, old: object, new: object) -> bool:
         if not isinstance(old, Uplink) or not isinstance(new, Uplink):
             return type(old) is type(new)
-        trunk = {self._network_after(network): vlan for network, vlan in old.trunk.items()}
+        remaining = old.trunk.keys() - self.removed_leaves
+        trunk = {self._network_after(network): old.trunk[network] for network in remaining}
         is_same_port = (old.interface, self._network_after(old.network)) == (new.interface, new.network or "")
         return is_same_port and trunk.items() <= new.trunk.items()
 

@@ -10,9 +10,16 @@ import pytest
 
 from tests.support.samples.changed_shop import SHOP, stored
 from vswitchctl.api.plan_all_hosts import _plan_from_reply
+from vswitchctl.cli.plan_text import interruption_lines
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.conntrack.cut_connections import find_abandoned_networks
 from vswitchctl.features.conntrack.plan import HOOKS
-from vswitchctl.model.views.interruptions import CutConnection, InterruptionView, describe_cut
+from vswitchctl.model.views.interruptions import (
+    CutConnection,
+    InterruptionView,
+    describe_cut,
+    merge_interruptions,
+)
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.planning.feature_hooks import HostChange
 from vswitchctl.planning.rewiring import Rewiring
@@ -71,3 +78,29 @@ def test_an_addition_puts_no_connection_at_risk() -> None:
     assert HOOKS.may_cut(HostChange(before, without_db, loop))
     (entry,) = Rewiring(before, without_db).interruptions()
     assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))
+
+
+def test_a_removed_network_puts_only_its_own_machines_at_risk() -> None:
+    spare = "  spare: {tenant: shop, subnets: [10.9.0.0/24], gateway: 10.9.0.1}\nqos:"
+    text = SHOP.replace("qos:", spare).replace("networks: [lan]", "networks: [lan, spare]")
+    before = stored(text.replace("network: wan}", "trunk: {wan: 8, spare: 9}}"))
+    rewiring = Rewiring(before, stored(SHOP.replace("network: wan}", "trunk: {wan: 8}}")))
+    assert not rewiring.disturbed
+    assert find_abandoned_networks(rewiring) == ["spare"]
+    assert find_abandoned_networks(Rewiring(stored(text), stored(SHOP))) == []
+
+
+def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> None:
+    macs = [
+        InterruptionView(kind="mac-changes", addresses=(f"10.{n}.0.1",), message="MAC") for n in range(30)
+    ]
+    doubt = InterruptionView(kind="unknown", route=ROUTE, count=1, message="may cut")
+    cuts = [InterruptionView(kind="connections", route=str(n), count=2, message="cuts") for n in range(25)]
+    merged = merge_interruptions([*macs, doubt, *cuts])
+    assert [line[0][0].strip() for line in interruption_lines(merged)] == [
+        "Interruptions:",
+        *["cuts"] * 20,
+        "and 6 more, which cut 10 open connections and may cut 1 open connection; --verbose lists all",
+        "changes and announces the MAC address of 30 IP addresses on the LAN",
+    ]
+    assert len(list(interruption_lines(merged, verbose=True))) == 1 + len(merged)

@@ -7,17 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import cached_property
+from ipaddress import ip_network
 from typing import Final
 
 from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
+from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.topology import Expect
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
 from vswitchctl.model.state.intent import Stored, zone_entity
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.topology.queries.number_holders import holder_of
 
@@ -39,6 +41,20 @@ def keeps_zone(before: Stored, after: Stored, user: str, successor: str) -> bool
     return holder_of(after.topology, zone_entity(successor)).continues(former)
 
 
+def find_abandoned_networks(rewiring: Rewiring) -> list[str]:
+    """Return the removed networks in which undeclared machines may be, behind an uplink or a Linux bridge."""
+    if not rewiring.removed_leaves:
+        return []
+    nodes = rewiring.old.nodes
+    carried = set[str | None]()
+    for node in nodes.values():
+        if isinstance(node, Uplink):
+            carried.update(node.trunk, [node.network])
+    return sorted(
+        name for name in rewiring.removed_leaves if name in carried or external_bridges(nodes, name)
+    )
+
+
 class Verdicts:
     """Sorts connections into those that are `cut`, those that are `doubtful`, and the rest."""
 
@@ -51,9 +67,18 @@ class Verdicts:
         self._kept: dict[str, bool] = {}
         self.cut: dict[Sockets, OpenConnection] = {}
         self.doubtful: dict[Sockets, OpenConnection] = {}
+        networks = rewiring.old.networks
+        abandoned = [
+            ip_network(subnet)
+            for name in find_abandoned_networks(rewiring)
+            for subnet in networks[name].subnets
+        ]
         for connection in connections:
+            has_undeclared_end = not (connection.client and connection.server)
             if self._loses_end(connection) or self._loses_translation(connection):
                 self.cut.setdefault(connection.sockets, connection)
+            elif abandoned and has_undeclared_end and connection.entry.concerns(abandoned):
+                self.doubtful[connection.sockets] = connection
         self._check_rules(self._remaining(connections))
         self._check_paths(self._remaining(connections))
         self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
@@ -69,18 +94,23 @@ class Verdicts:
     @cached_property
     def _translations(self) -> dict[str, Translations | None]:
         rewiring = self._rewiring
-        return {
-            name: translations(rewiring.new, rewiring.router_after(name) or "")
-            for name in rewiring.old.routers
-        }
+        found = {}
+        for name in rewiring.old.routers:
+            rules = translations(rewiring.new, rewiring.router_after(name) or "")
+            found[name] = None if rules is None else rules.replacing(rewiring.old)
+        return found
 
     def _loses_translation(self, connection: OpenConnection) -> bool:
         router = connection.router
         if not router or not connection.entry.translated:
             return False
         rules = self._translations[router]
-        if rules is None or not rules.has(connection.entry):
+        if rules is None:
             return True
+        if not rules.has(connection.entry):
+            if not _server_can_reopen(rules, connection.entry):
+                return True
+            self.doubtful[connection.sockets] = connection
         successor = Section.ROUTERS.id(self._rewiring.router_after(router) or "")
         if self._forgets(Section.ROUTERS.id(router), successor, connection.entry):
             # The client's next packet may restore the same translation, unless the server sends first.
@@ -159,6 +189,16 @@ class Verdicts:
         return bool(end) and (
             rewiring.interfaces[end].network in rewiring.rerouted or rewiring.changes_network(end)
         )
+
+
+def _server_can_reopen(rules: Translations, entry: Connection) -> bool:
+    """Check whether an inside server's next packet may get the translation that a removed forward had.
+
+    The router takes that packet for an outbound connection, and keeps its source port if possible.
+    """
+    if entry.translated != ("dst",) or entry.original.destination_port != entry.reply.source_port:
+        return False
+    return rules.has(entry._replace(original=entry.reply, reply=entry.original))
 
 
 def _guessed_readings(sockets: Sockets, zone: int, mark: int) -> list[Connection]:

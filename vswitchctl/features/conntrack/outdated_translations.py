@@ -6,7 +6,7 @@ address that now belongs to another tenant.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
@@ -35,11 +35,23 @@ class _Forward(NamedTuple):
 
 
 class Translations(NamedTuple):
-    """The NAT rules of one router. `floating` maps each floating IP to its inside address."""
+    """The NAT rules of one router.
+
+    `floating` maps each floating IP to its inside address. `former` has the forwards before a change.
+    """
 
     pool: Range | None
     floating: dict[int, int]
     forwards: tuple[_Forward, ...]
+    former: tuple[_Forward, ...] = ()
+
+    def replacing(self, before: Topology | None) -> Translations:
+        """Return the rules with the former forwards of all routers, because this one may be renamed."""
+        former: list[_Forward] = []
+        for name in () if before is None else before.routers:
+            rules = translations(before, name)
+            former += () if rules is None else rules.forwards
+        return self._replace(former=tuple(former))
 
     def has(self, connection: Connection) -> bool:
         """Check whether the current NAT rules still allow the translation that a connection uses."""
@@ -66,14 +78,24 @@ class Translations(NamedTuple):
         if control_port is not None:
             ports.append((control_port, control_port))
         may_use_pool = control_port is not None or "dst" not in connection.translated
+        # If a server's packet has restored the lost entry of a forward, the entry looks like an outbound one.
+        if may_use_pool and port != inner_port:
+            may_use_pool = not _forwards(self.former, connection.protocol, address, inside_address, ports[:1])
         if may_use_pool and address in (self.pool or ()) and inside_address not in self.floating.values():
             return True
-        for forward in self.forwards:
-            if (forward.protocol, forward.address) != (connection.protocol, address):
-                continue
-            if any(forward.leads_to(port, inside_address, inner_port) for port, inner_port in ports):
-                return True
-        return False
+        return _forwards(self.forwards, connection.protocol, address, inside_address, ports)
+
+
+def _forwards(
+    forwards: Iterable[_Forward], protocol: str, outer: int, inner: int, ports: Sequence[tuple[int, int]]
+) -> bool:
+    """Check whether a forward translates between two addresses, with one of the (outer, inner) ports."""
+    for forward in forwards:
+        if (forward.protocol, forward.address) != (protocol, outer):
+            continue
+        if any(forward.leads_to(outer_port, inner, inner_port) for outer_port, inner_port in ports):
+            return True
+    return False
 
 
 def _control_port(connection: Connection) -> int | None:
@@ -119,4 +141,4 @@ def changed_translations(before: Topology | None, now: Topology) -> Iterator[tup
     for name in now.routers:
         rules = translations(now, name)
         if rules is not None and rules != translations(before, name):
-            yield name, rules
+            yield name, rules.replacing(before)

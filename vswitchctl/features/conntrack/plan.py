@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.features.conntrack.cut_connections import Verdicts, keeps_zone
+from vswitchctl.features.conntrack.cut_connections import Verdicts, find_abandoned_networks, keeps_zone
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
 from vswitchctl.features.conntrack.outdated_translations import translations
 from vswitchctl.features.conntrack.revoked_connections import find_tightened_zones
@@ -38,6 +38,7 @@ class _Risks:
         self.tightened = _find_tightened(self.rewiring)
         self.forgetful = set[str]()
         self.changes_nat = False
+        self.abandoned = find_abandoned_networks(self.rewiring)
         if after is None or self.rewiring.is_unchanged:
             return
         for end in self.rewiring.touched:
@@ -48,7 +49,9 @@ class _Risks:
             rules = translations(before.topology, name)
             successor = self.rewiring.router_after(name) or ""
             is_kept = keeps_zone(before, after, Section.ROUTERS.id(name), Section.ROUTERS.id(successor))
-            if rules is not None and not (is_kept and rules == translations(after.topology, successor)):
+            # A host with release 0.9.0 flushes the zone of a renamed router, so such a host must be named.
+            is_same = is_kept and successor == name and rules == translations(after.topology, successor)
+            if rules is not None and not is_same:
                 self.changes_nat = True
 
     def __bool__(self) -> bool:
@@ -57,7 +60,7 @@ class _Risks:
     @property
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
-        return bool(self.forgetful or self.changes_nat or self.rewiring.disturbed)
+        return bool(self.forgetful or self.changes_nat or self.rewiring.disturbed or self.abandoned)
 
 
 def _find_tightened(rewiring: Rewiring) -> set[str]:
@@ -97,6 +100,12 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
     if not risks:
         return
     yield from _untracked(change.before, risks)
+    for network in risks.abandoned:
+        yield InterruptionView(
+            kind=InterruptionKind.UNKNOWN,
+            entity=Section.NETWORKS.id(network),
+            message=f"may cut connections of undeclared machines in the removed network '{network}'",
+        )
     host = change.loop.host
     if change.switch is None or not change.before.concerns(host):
         return

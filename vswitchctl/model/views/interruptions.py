@@ -22,6 +22,14 @@ class InterruptionKind(StrEnum):
     UNKNOWN = "unknown"
 
 
+_LATER_KINDS: dict[str, int] = {
+    InterruptionKind.UNKNOWN: 1,
+    InterruptionKind.GATEWAY_MOVES: 2,
+    InterruptionKind.MAC_CHANGES: 3,
+}
+"""A list begins with the certain losses, and ends with the kinds that lose no connection."""
+
+
 class CutConnection(View):
     """An open connection, with the client's and the server's own addresses and ports, even across NAT."""
 
@@ -68,9 +76,7 @@ def merge_interruptions(interruptions: Iterable[InterruptionView]) -> tuple[Inte
     for entry in interruptions:
         key = entry.kind, entry.entity, entry.endpoints, entry.addresses, entry.route or entry.message
         merged[key] = _merge(merged[key], entry) if key in merged else entry
-    known = [entry for entry in merged.values() if entry.kind != InterruptionKind.UNKNOWN]
-    unknown = [entry for entry in merged.values() if entry.kind == InterruptionKind.UNKNOWN]
-    return (*known, *unknown)
+    return tuple(sorted(merged.values(), key=lambda entry: _LATER_KINDS.get(entry.kind, 0)))
 
 
 def _merge(first: InterruptionView, second: InterruptionView) -> InterruptionView:

@@ -37,6 +37,7 @@ CONNECTIONS = {
     "floating out": out("10.1.0.12", "198.51.100.20"),
     "floating in": into("198.51.100.20", 22, "10.1.0.12", 22),
     "forward": into("198.51.100.10", 8080, "10.1.0.11", 80),
+    "restored by the server": out("10.1.0.11", "198.51.100.10", 80).replace("dport=80)", "dport=8080)"),
 }
 
 
@@ -46,8 +47,8 @@ CONNECTIONS = {
         (router(nat="198.51.100.10"), {"pool"}),
         (router(nat="198.51.100.10-14"), set()),
         (router(floating="web3"), {"pool", "floating out", "floating in"}),
-        (router(to="web1:81"), {"forward"}),
-        (router(nat="198.51.100.11-13"), {"forward"}),
+        (router(to="web1:81"), {"forward", "restored by the server"}),
+        (router(nat="198.51.100.11-13"), {"forward", "restored by the server"}),
     ],
     ids=["fewer addresses", "more addresses", "another machine", "another port", "another first address"],
 )
