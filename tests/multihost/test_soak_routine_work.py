@@ -1,0 +1,52 @@
+"""Random routine work in a lab of three hosts. `tests/support/routine` describes the checks."""
+
+from contextlib import closing
+
+import pytest
+import yaml
+
+from tests.support.lab.labs import Lab
+from tests.support.routine.layout import TOPOLOGY, Layout
+from tests.support.routine.operations import OPERATIONS
+from tests.support.routine.site import Site
+from tests.support.soak.journal import Journal
+from tests.support.soak.steps import deal
+
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(7200)]
+
+SHORT_RUN_STEPS = 2 * sum(kind.copies for kind in OPERATIONS)
+LONG_RUN_STEPS = 500
+
+
+def pytest_generate_tests(metafunc):
+    metafunc.parametrize("seed", metafunc.config.option.soak_seeds or [1])
+
+
+def work(site: Site, steps: int) -> None:
+    operations = deal(OPERATIONS, site.rng)
+    while site.journal.step < steps:
+        kind = next(operations)
+        site.journal.begin_step("operations", kind.name)
+        before = site.layout
+        announcement = kind.function(site)
+        site.judge_streams(announcement, before)
+        site.open_streams()
+
+
+def test_no_operation_cuts_traffic_without_saying_so_first(seed, pytestconfig, tmp_path):
+    options = pytestconfig.option
+    steps = options.soak_steps or (LONG_RUN_STEPS if options.soak else SHORT_RUN_STEPS)
+    journal = Journal(seed)
+    lab = Lab(tmp_path / f"{TOPOLOGY}.yaml")
+    lab.file.write_text(yaml.safe_dump(Layout().document()))
+    with lab.running(), closing(Site(lab, journal)) as site:
+        try:
+            site.start()
+            work(site, steps)
+        except BaseException as error:  # A timeout of pytest is not an Exception.
+            error.add_note(journal.failure_note())
+            raise
+        finally:
+            with pytestconfig.pluginmanager.get_plugin("capturemanager").global_and_fixture_disabled():
+                print(f"\n{journal.summary()}")
+    assert journal.counts["streams"]["cut"] > 0, "no announcement was put to the test"

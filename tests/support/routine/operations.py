@@ -1,0 +1,198 @@
+"""The routine work of an operator. Each operation returns what its plan or its command has announced."""
+
+from __future__ import annotations
+
+import json
+import string
+import time
+from collections.abc import Callable
+from dataclasses import replace
+
+import yaml
+
+from tests.support.routine import layout
+from tests.support.routine.judge import Announcement
+from tests.support.routine.layout import HOSTS, OUTSIDE, PLACES, TOPOLOGY, Layout, Path
+from tests.support.routine.site import Site
+from tests.support.routine.streams import new_connections
+from tests.support.soak.hosts import Reply
+from tests.support.soak.steps import Kind, registering
+from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
+
+WAIT_SECONDS = round(scaled(30))
+IDLE_SECONDS = scaled(2.0)
+
+OPERATIONS: list[Kind] = []
+
+
+def operation(copies: int = 1) -> Callable:
+    return registering(OPERATIONS, copies)
+
+
+def _body(reply: Reply) -> dict:
+    assert reply.status == 200, reply.body
+    return reply.body
+
+
+def _concerned_paths(site: Site, after: Layout) -> frozenset[Path]:
+    """Return the paths that a change forbids or translates anew, or at whose ends it renames something."""
+    before = site.layout
+    roles = set()
+    for role, place in PLACES.items():
+        for own in (role, place.network, f"br-{site.host_of(role)}"):
+            if before.name(own) != after.name(own):
+                roles.add(role)
+    concerned = {path for path in before.paths() if roles.intersection((path.client, path.server))}
+    concerned.update(set(before.paths()).difference(after.paths()))
+    if before.has_visitor_floating_ip != after.has_visitor_floating_ip:
+        concerned.add(layout.FROM_THE_VISITOR)
+    return frozenset(concerned)
+
+
+def _adopt(site: Site, after: Layout, interruptions: list[dict], generation: int) -> Announcement:
+    """Record that the site has a new layout now."""
+    for interruption in interruptions:
+        site.journal.note(f"  the plan says: {interruption['kind']}: {interruption['message']}")
+        site.journal.count("announcements", interruption["kind"])
+    concerned = _concerned_paths(site, after)
+    site.generations[generation] = after
+    site.layout = after
+    return Announcement(interruptions, concerned)
+
+
+def _change(site: Site, after: Layout) -> Announcement:
+    """Plan a layout, and then apply it."""
+    host = site.any_host()
+    text = yaml.safe_dump(after.document())
+    plan = _body(host.request("POST", "/topologies:plan", text))
+    applied = _body(host.request("PUT", f"/topologies/{TOPOLOGY}?wait={WAIT_SECONDS}", text))
+    return _adopt(site, after, plan["interruptions"], applied["generation"])
+
+
+def _new_name(site: Site) -> str:
+    """Return a name with a random place in the alphabet."""
+    return f"{site.rng.choice(string.ascii_lowercase)}{site.journal.step}"
+
+
+def _rename(site: Site, *roles: str) -> Announcement:
+    role = site.rng.choice(roles)
+    name = _new_name(site)
+    site.journal.note(f"  {role} is now {name}")
+    return _change(site, replace(site.layout, renamed=site.layout.renamed | {role: name}))
+
+
+def _toggle(site: Site, key: str) -> Announcement:
+    value = not getattr(site.layout, key)
+    site.journal.note(f"  {key} is now {value}")
+    return _change(site, replace(site.layout, **{key: value}))
+
+
+@operation(4)
+def add_or_remove_network(site):
+    networks = dict(site.layout.spare_networks)
+    vlan = site.rng.choice(layout.SPARE_VLANS)
+    if networks.pop(vlan, None) is None:
+        networks[vlan] = _new_name(site)
+    site.journal.note(f"  the spare networks are now {networks}")
+    return _change(site, replace(site.layout, spare_networks=networks))
+
+
+@operation()
+def add_or_remove_endpoint(site):
+    return _toggle(site, "has_visitor")
+
+
+@operation()
+def add_or_remove_floating_ip(site):
+    return _toggle(site, "has_visitor_floating_ip")
+
+
+@operation()
+def add_or_remove_rule(site):
+    return _toggle(site, "has_rule")
+
+
+@operation()
+def add_or_remove_forward(site):
+    return _toggle(site, "has_forward")
+
+
+@operation()
+def rename_lan(site):
+    return _rename(site, "rack")
+
+
+@operation()
+def rename_router(site):
+    return _rename(site, "edge")
+
+
+@operation()
+def rename_network(site):
+    return _rename(site, *layout.VLANS)
+
+
+@operation()
+def rename_bridge(site):
+    return _rename(site, *(f"br-{host}" for host in HOSTS))
+
+
+@operation()
+def rename_acl_or_endpoint(site):
+    return _rename(site, "guard", "visitor")
+
+
+@operation(2)
+def roll_back(site):
+    generation = site.rng.choice(sorted(site.generations)[-5:])
+    site.journal.note(f"  back to generation {generation}")
+    command = "vswitchctl", "rollback", TOPOLOGY, "--to", str(generation), "--yes", "--json"
+    result = site.lab.on(site.any_host().name, *command)
+    assert result.returncode == 0, result.stderr
+    done = json.loads(result.stdout)
+    return _adopt(site, site.generations[generation], done.get("interruptions", []), done["generation"])
+
+
+@operation(2)
+def migrate(site):
+    """Migrate a namespace, which must be refused exactly if the destination is unfit."""
+    source = site.host_of("roamer")
+    target = site.rng.choice([host for host in HOSTS if host != source])
+    done = site.lab.on(source, "vswitchctl", "migrate", "roamer", "--to", target)
+    site.journal.note(f"  to {target}: {(done.stdout + done.stderr).strip()}")
+    is_unfit = target in (layout.HOST_WITHOUT_STAGE, site.in_maintenance)
+    assert bool(done.returncode) == is_unfit
+    site.journal.count("migrations", "refused" if is_unfit else "done")
+    if not is_unfit:
+        # The sockets of a namespace do not migrate, so the stream is started again.
+        site.streams.pop(layout.TO_THE_ANCHOR).close()
+        site.roamer_host = target
+        until(lambda: not site.hosts[source].namespace("roamer").exists(), f"the namespace leaves {source}")
+    return Announcement()
+
+
+@operation(2)
+def begin_or_end_maintenance(site):
+    host = site.in_maintenance or site.rng.choice(HOSTS)
+    options = ["--end"] if site.in_maintenance else []
+    with _new_connections_through_nat(site):
+        output = site.lab.output(site.any_host().name, "vswitchctl", "cluster", "maintenance", host, *options)
+    site.journal.note(f"  {output.strip()}")
+    site.in_maintenance = "" if options else host
+    for view in site.any_host().get("/hosts"):
+        assert bool(view["maintenance"]) == (view["name"] == site.in_maintenance), view
+    return Announcement()
+
+
+@operation()
+def do_nothing(site):
+    """Give the delayed effects of the earlier operations time to occur."""
+    with _new_connections_through_nat(site):
+        time.sleep(IDLE_SECONDS)
+    return Announcement()
+
+
+def _new_connections_through_nat(site: Site):
+    client = site.rng.choice(("front", "cache", "store"))
+    return new_connections(site.namespace(client), site.namespace(OUTSIDE), layout.INTERNET)

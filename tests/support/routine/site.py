@@ -1,0 +1,97 @@
+"""The lab of the routine work, with its physical switch and the streams that run through it."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path as File
+from random import Random
+
+from tests.support.lab import site as physical
+from tests.support.lab.labs import Lab
+from tests.support.routine import layout
+from tests.support.routine.judge import Announcement, judge
+from tests.support.routine.layout import HOSTS, OUTSIDE, PLACES, Layout, Path
+from tests.support.routine.streams import Stream
+from tests.support.soak.hosts import Host
+from tests.support.soak.journal import Journal
+
+ARP_TIMEOUT_MS = 4 * 3600 * 1000
+
+
+class Site:
+    def __init__(self, lab: Lab, journal: Journal) -> None:
+        self.lab = lab
+        self.journal = journal
+        self.rng = Random(journal.seed)
+        self.hosts = {name: Host(lab, name) for name in HOSTS}
+        self.layout = Layout()
+        self.generations = {1: self.layout}
+        self.in_maintenance = ""
+        self.roamer_host = PLACES["roamer"].host
+        self.streams: dict[Path, Stream] = {}
+        self._switch = physical.Site(lab)
+
+    def start(self) -> None:
+        """Set up the physical switch and the router behind it, and start the traffic."""
+        self._switch.start()
+        self._switch.machine(OUTSIDE, layout.VLANS["wan"], f"{layout.NEXT_HOP}/24", f"{layout.INTERNET}/32")
+        timeout = f"net.ipv4.neigh.eth0.base_reachable_time_ms={ARP_TIMEOUT_MS}"
+        self._switch.run("ip", "netns", "exec", OUTSIDE, "sysctl", "-qw", timeout)
+        self._remove_vlans()
+        self.open_streams()
+
+    def close(self) -> None:
+        while self.streams:
+            self.streams.popitem()[1].close()
+
+    def any_host(self) -> Host:
+        return self.hosts[self.rng.choice(HOSTS)]
+
+    def host_of(self, role: str) -> str:
+        return self.roamer_host if role == "roamer" else PLACES[role].host
+
+    def namespace(self, role: str) -> File:
+        if role == OUTSIDE:
+            return self._switch.namespace(OUTSIDE)
+        return self.hosts[self.host_of(role)].namespace(self.layout.name(role))
+
+    def open_streams(self) -> None:
+        """Start a stream on each path that lacks one. The path must work."""
+        for path in self.layout.paths():
+            if path in self.streams:
+                continue
+            try:
+                self.streams[path] = Stream(path, self.namespace(path.client), self.namespace(path.server))
+            except OSError as error:
+                raise AssertionError(f"no connection {path} can be opened") from error
+
+    def judge_streams(self, announcement: Announcement, before: Layout) -> None:
+        """Judge all streams at the same time, because each cut takes a second to confirm."""
+        ended_at = time.monotonic()
+        with ThreadPoolExecutor(len(self.streams)) as pool:
+            verdicts = {
+                path: pool.submit(judge, path, stream, announcement, before, ended_at)
+                for path, stream in self.streams.items()
+            }
+        for path, verdict in verdicts.items():
+            fate = verdict.result()
+            self.journal.count("streams", fate)
+            if fate == "cut":
+                self.journal.note(f"  {path} is cut")
+                self.streams.pop(path).close()
+            elif path not in self.layout.paths():
+                assert path == layout.BY_THE_SAME_PORT, f"{path} still works, although the file forbids it"
+                self.streams.pop(path).close()
+
+    def _remove_vlans(self) -> None:
+        port = f"uplink{HOSTS.index(layout.HOST_WITHOUT_STAGE) + 1}-0"
+        matches = [f"vlan id {vlan}" for vlan in layout.MISSING_VLANS]
+        for direction in ("iifname", "oifname"):
+            matches.append(f"{direction} {port} vlan id {layout.VLANS['stage']}")
+        commands = [
+            "add table bridge switch",
+            "add chain bridge switch ports { type filter hook forward priority 0; }",
+            *(f"add rule bridge switch ports {match} drop" for match in matches),
+        ]
+        self._switch.run("nft", "; ".join(commands))

@@ -1,0 +1,154 @@
+"""Holds a TCP connection on each path, and measures the gaps in a stream of UDP packets beside it."""
+
+from __future__ import annotations
+
+import socket
+import struct
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path as File
+
+from tests.support.routine.layout import Path
+from tests.support.soak.sockets import listening_socket, open_socket, received
+from vswitchctl.runtime.time_scale import scaled
+
+INTERVAL = scaled(0.05)
+CONNECT_SECONDS = scaled(10.0)
+
+Sockets = tuple[str, frozenset[tuple[str, int]]]
+"""A protocol and the addresses of both ends. A switch that has lost a connection may reverse it."""
+
+_SENT_AT = struct.Struct("d")
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+
+
+class Connection:
+    """Both ends of a TCP connection."""
+
+    def __init__(self, client_namespace: File, address: tuple[str, int], listener: socket.socket) -> None:
+        self._client = open_socket(client_namespace)
+        self._client.settimeout(CONNECT_SECONDS)
+        listener.settimeout(CONNECT_SECONDS)
+        self._client.connect(address)
+        self._server = listener.accept()[0]
+        self.client_address = self._client.getsockname()
+        self.server_address = self._server.getsockname()
+
+    def works(self, seconds: float) -> bool:
+        """Send a byte each way, and return whether each arrived in time.
+
+        The server sends first, because a packet of the client could restore a lost conntrack entry.
+        """
+        try:
+            for sender, receiver in ((self._server, self._client), (self._client, self._server)):
+                receiver.settimeout(seconds)
+                sender.send(b"x")
+                if not receiver.recv(1):
+                    return False
+        except OSError:
+            return False
+        return True
+
+    def close(self) -> None:
+        for end in (self._client, self._server):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+            end.close()
+
+
+class Stream:
+    """The traffic on one path.
+
+    Gaps are measured between the times at which the answered packets were sent. A pause of the sender does
+    not count, so a busy machine causes no gap unless it loses packets.
+    """
+
+    def __init__(self, path: Path, client_namespace: File, server_namespace: File) -> None:
+        with listening_socket(server_namespace, path.server_port) as listener:
+            self.connection = Connection(client_namespace, (path.address, path.port), listener)
+        self._client = open_socket(client_namespace, socket.SOCK_DGRAM)
+        self._client.connect((path.address, path.port))
+        self._server = open_socket(server_namespace, socket.SOCK_DGRAM)
+        self._server.bind(self.connection.server_address)
+        server_address = self.connection.server_address
+        self.tcp_sockets = "tcp", frozenset((self.connection.client_address, server_address))
+        self.udp_sockets = "udp", frozenset((self._client.getsockname(), server_address))
+        self._sent: list[float] = []
+        self._answered: set[float] = set()
+        self._lock = threading.Lock()
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self._thread.start()
+
+    def has_answer_since(self, moment: float) -> bool:
+        with self._lock:
+            return max(self._answered, default=0.0) > moment
+
+    def is_answered_within(self, seconds: float) -> bool:
+        began = time.monotonic()
+        while not self.has_answer_since(began) and time.monotonic() < began + seconds:
+            time.sleep(INTERVAL)
+        return self.has_answer_since(began)
+
+    def take_longest_gap(self) -> float:
+        """Return the longest loss before the latest answer, in seconds, and forget those packets."""
+        with self._lock:
+            latest = max(self._answered, default=0.0)
+            longest = 0
+            lost = 0
+            while self._sent and self._sent[0] <= latest:
+                lost = 0 if self._sent.pop(0) in self._answered else lost + 1
+                longest = max(longest, lost)
+            self._answered.clear()
+        return longest * INTERVAL
+
+    def close(self) -> None:
+        self._stopped.set()
+        self._thread.join()
+        self._client.close()
+        self._server.close()
+        self.connection.close()
+
+    def _run(self) -> None:
+        while not self._stopped.wait(INTERVAL):
+            now = time.monotonic()
+            # An ICMP error or a missing route counts as a lost packet.
+            with self._lock, suppress(OSError):
+                self._sent.append(now)
+                self._client.send(_SENT_AT.pack(now))
+            with suppress(OSError):
+                while True:
+                    self._server.sendto(*self._server.recvfrom(_SENT_AT.size))
+            with self._lock, suppress(OSError):
+                for packet in received(self._client):
+                    self._answered.update(_SENT_AT.unpack(packet))
+
+
+@contextmanager
+def new_connections(client_namespace: File, server_namespace: File, address: str) -> Iterator[None]:
+    """Keep opening connections during the block, and check afterwards that all of them work."""
+    connections: list[Connection] = []
+    errors: list[OSError] = []
+    stopped = threading.Event()
+
+    def keep_connecting() -> None:
+        with listening_socket(server_namespace, 0) as listener:
+            target = address, listener.getsockname()[1]
+            while not stopped.wait(2 * INTERVAL):
+                try:
+                    connections.append(Connection(client_namespace, target, listener))
+                except OSError as error:
+                    errors.append(error)
+
+    thread = threading.Thread(target=keep_connecting)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        thread.join()
+    assert not errors, "connections could not be opened during the operation"
+    for number, connection in enumerate(connections, 1):
+        assert connection.works(CONNECT_SECONDS), f"new connection {number} of {len(connections)} was lost"
+        connection.close()
