@@ -143,6 +143,7 @@ def create_app(
     app.state.tokens = tokens
     app.state.bells = Bells()
     app.state.metrics = ApiMetrics(host)
+    # A request passes through the middleware from the last line to the first.
     app.add_middleware(Relay, peers=app.state.peers)
     app.add_middleware(IdempotencyKeys)
     app.add_middleware(RefuseUnknownNames)

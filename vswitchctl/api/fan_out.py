@@ -126,9 +126,9 @@ def peers_of(request: Request) -> Peers:
     return peers
 
 
-def question_of(request: Request, *but: str) -> PeerRequest:
-    """Copy a request for sending to another host, without the query parameters named in `but`."""
-    query = tuple(pair for pair in request.query_params.multi_items() if pair[0] not in but)
+def question_of(request: Request, *omitted: str) -> PeerRequest:
+    """Copy a request for sending to another host, without the query parameters named in `omitted`."""
+    query = tuple((name, value) for name, value in request.query_params.multi_items() if name not in omitted)
     tenant = caller_of(request).tenant
     return PeerRequest(
         request.url.path,
@@ -167,30 +167,31 @@ class Elsewhere(Generic[V]):
         self._peers = peers_of(request)
         self._view = view
         self._replies: Mapping[str, Future[Reply]] = {}
-        self._unknown: VswitchctlError | None = None
+        self._host_list_error: VswitchctlError | None = None
         if issubclass(view, OnHost) and not is_of_one(request):
             peer_request = replace(question_of(request, "limit", "cursor"), headers={MERGED_HEADER: "true"})
             try:
                 self._replies = self._peers.ask_all(peer_request)
             except VswitchctlError as error:
                 # The host list could not be read from the database, so return only this host's items.
-                self._unknown = error
+                self._host_list_error = error
 
-    def with_own(self, own: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
+    def with_own(self, read_local: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
         """Return the merged list items of all hosts, and an error message for each host that failed.
 
-        The callback `own` reads the local host's items. Raise an error if the request is invalid or if all
-        hosts fail.
+        `read_local` reads the local host's items. Raise an error if the request is invalid or if
+        all hosts fail.
         """
-        parts = {self._peers.host: outcome(lambda: located(own(), self._peers.host))}
+        parts = {self._peers.host: outcome(lambda: located(read_local(), self._peers.host))}
         for host, reply in self._replies.items():
             parts[host] = outcome(partial(parsed, reply, self._view))
         views_by_host, missing = settled(parts, self._peers.host)
         views = [view for part in views_by_host.values() for view in part]
-        if len(parts) - len(missing) > 1:
+        replying_hosts = len(parts) - len(missing)
+        if replying_hosts > 1:
             views = summed(views)
-        if self._unknown is not None:
-            missing["*"] = self._unknown.message
+        if self._host_list_error is not None:
+            missing["*"] = self._host_list_error.message  # "*" stands for all other hosts.
         return views, missing
 
 
@@ -223,23 +224,24 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
         return error
 
 
-def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
+def settled(parts: Mapping[str, T | VswitchctlError], local_host: str) -> tuple[dict[str, T], dict[str, str]]:
     """Split the hosts' results into replies and error messages, both keyed by host name.
 
-    Raise an error if all hosts fail, or if the local host `own` rejects the request. Ignore NotFound from
+    Raise an error if all hosts fail, or if the local host rejects the request. Ignore NotFound from
     individual hosts, because an object may exist on only one host.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
     not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}
     user_errors = {host: error for host, error in errors.items() if isinstance(error, UserError)}
-    if own in user_errors and own not in not_found_hosts:
-        raise user_errors[own]
+    if local_host in user_errors and local_host not in not_found_hosts:
+        raise user_errors[local_host]
     if len(errors) == len(parts):
         for host, error in user_errors.items():
             if host not in not_found_hosts:
                 raise error
-        if own not in not_found_hosts or len(not_found_hosts) == len(parts):
-            raise errors[own]
+        # If only some hosts report NotFound, the object may still exist on a host that failed.
+        if local_host not in not_found_hosts or len(not_found_hosts) == len(parts):
+            raise errors[local_host]
     replies = {host: part for host, part in sorted(parts.items()) if not isinstance(part, VswitchctlError)}
     messages = {host: error.message for host, error in errors.items() if host not in not_found_hosts}
     return replies, messages

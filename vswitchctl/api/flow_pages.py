@@ -58,22 +58,24 @@ class Flows:
     missing: Mapping[str, str] = field(default_factory=dict)
 
 
-def flows_of_hosts(request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None) -> Flows:
+def flows_of_hosts(
+    request: Request, read_local: LocalFlowReader, query: FlowQuery, after: Cursor | None
+) -> Flows:
     """Return the OpenFlow flows of the requested hosts, starting at the given pagination cursor.
 
     Raise an error if the query is invalid or if all hosts fail.
     """
-    return _FlowFanOut(request, own, query, after).flows()
+    return _FlowFanOut(request, read_local, query, after).flows()
 
 
 class _FlowFanOut:
     """Runs one flow query on all hosts and combines the results."""
 
     def __init__(
-        self, request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None
+        self, request: Request, read_local: LocalFlowReader, query: FlowQuery, after: Cursor | None
     ) -> None:
         self._peers = peers_of(request)
-        self._flows = own
+        self._read_local = read_local
         self._after = after
         self._query = query
         self._paged = query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
@@ -83,7 +85,8 @@ class _FlowFanOut:
 
     def flows(self) -> Flows:
         replies = self._query_peers()
-        parts = {host: outcome(partial(_flows, reply)) for host, reply in replies.items()}
+        parts = {host: outcome(partial(_parse_reply, reply)) for host, reply in replies.items()}
+        # Pages follow the order of the host names, so skip this host if the cursor has passed it.
         if self._after is None or self._after.host <= self._peers.host:
             parts[self._peers.host] = outcome(lambda: self._read_local_flows(self._query.limit))
         flows_by_host, missing = settled(parts, self._peers.host) if parts else ({}, {})
@@ -102,11 +105,12 @@ class _FlowFanOut:
         if self._is_single_host:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
+        request_without_cursor = self._request_for("", self._query.limit)
         if self._after is None:
-            return self._peers.ask_all(self._request_for("", self._query.limit), hosts)
+            return self._peers.ask_all(request_without_cursor, hosts)
         cursor_host = self._after.host
         later_hosts = {host for host in hosts if host > self._after.host}
-        replies = dict(self._peers.ask_all(self._request_for("", self._query.limit), later_hosts))
+        replies = dict(self._peers.ask_all(request_without_cursor, later_hosts))
         if cursor_host in hosts:
             replies |= self._peers.ask_all(self._request_for(cursor_host, self._query.limit), [cursor_host])
         return replies
@@ -125,16 +129,16 @@ class _FlowFanOut:
             place = self._after.place
         query = replace(self._query, limit=limit, after=place)
         if not self._paged or limit is None:
-            return Flows(self._flows(query))
-        views = list(self._flows(replace(query, limit=limit + 1)))
+            return Flows(self._read_local(query))
+        views = list(self._read_local(replace(query, limit=limit + 1)))
         has_more = len(views) > limit
         cursor = cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
         return Flows(iter(views[:limit]), cursor)
 
-    def _fill_page(self, there: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
+    def _fill_page(self, flows_by_host: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
         """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
         page: list[FlowView] = []
-        for host, part in there.items():
+        for host, part in flows_by_host.items():
             views = list(part.views)
             cursor = part.cursor
             remaining = (self._query.limit or 0) - len(page)
@@ -156,20 +160,21 @@ class _FlowFanOut:
             part = self._read_local_flows(limit)
         else:
             try:
-                part = _flows(self._peers.ask_all(self._request_for(host, limit), [host])[host])
+                part = _parse_reply(self._peers.ask_all(self._request_for(host, limit), [host])[host])
             except RetryableError:
                 # The host is unreachable, so return a short page. The request for the next page tries again.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 
 
-def _flows(reply: Future[Reply]) -> Flows:
+def _parse_reply(reply: Future[Reply]) -> Flows:
     """Wait for another host's reply, and return the flows in the reply."""
     response = reply.result()
     return Flows(map(FlowView.model_validate_json, response.lines()), response.cursor)
 
 
 def cursor_of(host: str, place: FlowPlace | None) -> str:
+    """Encode a pagination cursor. An empty bridge name stands for the start of the host's flows."""
     bridge, table, priority, match = place or ("", 0, 0, b"")
     return encoded([host, bridge, table, priority, match.hex()])
 

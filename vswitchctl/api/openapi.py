@@ -131,7 +131,7 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
         _add_examples(operation, EXAMPLES)
     _describe_access(document, calls)
     for name, schema in document["components"]["schemas"].items():
-        example = EXAMPLES.get(name.partition("-")[0])
+        example = EXAMPLES.get(_model_name(name))
         if example is not None:
             schema["examples"] = [example]
 
@@ -212,8 +212,14 @@ def _add_examples(operation: dict[str, Any], examples: Mapping[str, Any]) -> Non
                 content.setdefault("example", example)
 
 
+def _model_name(schema_name: str) -> str:
+    """Remove the suffix "-Input" or "-Output", which FastAPI adds if a model has two schemas."""
+    return schema_name.partition("-")[0]
+
+
 def _find_example(schema: dict[str, Any], examples: Mapping[str, Any]) -> Any:
     if "$ref" in schema:
-        return examples.get(schema["$ref"].rpartition("/")[2].partition("-")[0])
+        schema_name = schema["$ref"].rpartition("/")[2]
+        return examples.get(_model_name(schema_name))
     item = _find_example(schema["items"], examples) if "items" in schema else None
     return None if item is None else [item]

@@ -19,8 +19,7 @@ from urllib.parse import urlencode
 from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep
-from vswitchctl.api.dependencies import in_thread as thread
+from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep, in_thread
 from vswitchctl.api.fan_out import MERGED_HEADER, UNREACHABLE_HEADER_SCHEMA, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
@@ -139,6 +138,7 @@ def _takes_tenant(signature: inspect.Signature) -> bool:
 
 
 def _view_of(signature: inspect.Signature) -> type[View] | None:
+    """Return X if the handler returns `tuple[X, ...]` and X is a view. Otherwise, return None."""
     returned = signature.return_annotation
     arguments = get_args(returned)
     if get_origin(returned) is not tuple or len(arguments) != 2 or arguments[1] is not Ellipsis:
@@ -152,37 +152,38 @@ def _wrap_list_handler(
 ) -> Callable[..., Any]:
     """Add query parameters for pagination and filtering to a route handler.
 
-    A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread.
+    A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread. In the nested
+    functions, `given` holds the handler's arguments and the `list_*` arguments of `_list_parameters`.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
-    filtered = not is_async and not _takes_tenant(signature)
-    of_topology = re.match(r"/topologies/\{(\w+)\}", path)
-    if "topology" in filters and of_topology:
+    needs_tenant_filter = not is_async and not _takes_tenant(signature)
+    topology_in_path = re.match(r"/topologies/\{(\w+)\}", path)
+    if "topology" in filters and topology_in_path:
         filters.remove("topology")
 
     def answer(
-        given: Mapping[str, Any], others: Elsewhere[Any], own: Callable[[], Sequence[View]]
+        given: Mapping[str, Any], others: Elsewhere[Any], read_local: Callable[[], Sequence[View]]
     ) -> Response:
         active_filters = {
             name: given[f"list_{name}"] for name in filters if given[f"list_{name}"] is not None
         }
-        views, missing = others.with_own(own)
+        views, missing = others.with_own(read_local)
         response = _build_list_reply(
             given["list_request"], given["list_scope"], given["list_page"], active_filters, view, views
         )
         response.headers.update(unreachable(missing, given["list_request"]))
         return response
 
-    def own(given: Mapping[str, Any]) -> dict[str, Any]:
+    def handler_arguments(given: Mapping[str, Any]) -> dict[str, Any]:
         return {name: given[name] for name in signature.parameters}
 
-    def called(given: Mapping[str, Any]) -> Sequence[View]:
+    def list_visible_views(given: Mapping[str, Any]) -> Sequence[View]:
         tenant: TenantScope | None = given["list_scope"]
-        if tenant is None or not filtered:
-            return endpoint(**own(given))  # type: ignore[no-any-return]
-        topology = None if of_topology is None else given[of_topology[1]]
-        arguments = tenant.arguments(own(given), topology)
+        if tenant is None or not needs_tenant_filter:
+            return endpoint(**handler_arguments(given))  # type: ignore[no-any-return]
+        topology = None if topology_in_path is None else given[topology_in_path[1]]
+        arguments = tenant.arguments(handler_arguments(given), topology)
         try:
             return tenant.views(endpoint(**arguments))
         except NotFound as error:
@@ -190,18 +191,18 @@ def _wrap_list_handler(
             raise NotFound(error.message) from error
 
     @functools.wraps(endpoint)
-    def in_thread(**given: Any) -> Response:
-        return answer(given, Elsewhere(given["list_request"], view), lambda: called(given))
+    def sync_handler(**given: Any) -> Response:
+        return answer(given, Elsewhere(given["list_request"], view), lambda: list_visible_views(given))
 
     @functools.wraps(endpoint)
-    async def in_loop(**given: Any) -> Response:
+    async def async_handler(**given: Any) -> Response:
         request: Request = given["list_request"]
-        others = await thread(request.app.state.waiting, lambda: Elsewhere(request, view))
-        read_local = await _capture_result(endpoint(**own(given)))
-        return await thread(request.app.state.waiting, lambda: answer(given, others, read_local))
+        others = await in_thread(request.app.state.waiting, lambda: Elsewhere(request, view))
+        read_local = await _capture_result(endpoint(**handler_arguments(given)))
+        return await in_thread(request.app.state.waiting, lambda: answer(given, others, read_local))
 
-    wrapped: Any = in_loop if is_async else in_thread
-    setattr(wrapped, FOR_TENANTS, filtered or _takes_tenant(signature))
+    wrapped: Any = async_handler if is_async else sync_handler
+    setattr(wrapped, FOR_TENANTS, needs_tenant_filter or _takes_tenant(signature))
     wrapped.__signature__ = signature.replace(
         parameters=[
             *(p.replace(kind=p.KEYWORD_ONLY) for p in signature.parameters.values()),
@@ -213,6 +214,7 @@ def _wrap_list_handler(
 
 
 async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
+    """Await a list, and return a function that returns the list or raises its error."""
     try:
         result = await views
     except VswitchctlError as error:
@@ -249,18 +251,18 @@ def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
     }
 
 
-def _matches_filter(one: View, name: str, value: str) -> bool:
+def _matches_filter(item: View, name: str, value: str) -> bool:
     """Return whether a list item matches a query filter, such as `?tenant=red`.
 
     Nested objects are searched too. For example, a VM matches if one of its NICs matches.
     """
-    if name in type(one).model_fields:
-        field_value = getattr(one, name)
+    if name in type(item).model_fields:
+        field_value = getattr(item, name)
         if value == field_value:
             return True
-        return name == "tenant" and value == f"{getattr(one, 'topology', '')}/{field_value}"
-    for field in _nested_view_types(type(one)):
-        if any(_matches_filter(nested, name, value) for nested in getattr(one, field)):
+        return name == "tenant" and value == f"{getattr(item, 'topology', '')}/{field_value}"
+    for field in _nested_view_types(type(item)):
+        if any(_matches_filter(nested, name, value) for nested in getattr(item, field)):
             return True
     return False
 
@@ -282,20 +284,20 @@ def _build_list_reply(
     request: Request,
     tenant: TenantScope | None,
     page: Page,
-    chosen: Mapping[str, str],
+    filters: Mapping[str, str],
     view: type[View],
     views: Sequence[View],
 ) -> Response:
     items = [
-        item for item in views if all(_matches_filter(item, name, value) for name, value in chosen.items())
+        item for item in views if all(_matches_filter(item, name, value) for name, value in filters.items())
     ]
     # This check loads the whole database, so only the host that merges the lists runs it.
-    if not items and "topology" in chosen and MERGED_HEADER not in request.headers:
+    if not items and "topology" in filters and MERGED_HEADER not in request.headers:
         inventory = tenant or request.app.state.host.inventory
         # Raise NotFound for an unknown topology, because an empty list would be misleading.
-        inventory.stored(chosen["topology"])
-    names = [name for name in view.model_fields if name in NAMING]
-    items, next_cursor = page_of(items, names, page)
+        inventory.stored(filters["topology"])
+    sort_fields = [name for name in view.model_fields if name in NAMING]
+    items, next_cursor = page_of(items, sort_fields, page)
     headers = {"Vary": "Accept"}
     if next_cursor is not None:
         headers |= next_link(request, next_cursor)
@@ -315,8 +317,8 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
     items already sent with that key.
     """
 
-    def key(one: View) -> tuple[Any, ...]:
-        return tuple(_sort_key(getattr(one, name)) for name in names)
+    def key(item: View) -> tuple[Any, ...]:
+        return tuple(_sort_key(getattr(item, name)) for name in names)
 
     ordered = sorted(views, key=key)
     first = 0
@@ -353,6 +355,7 @@ def decoded(cursor: str, types: Sequence[type]) -> list[Any]:
     `types` gives the expected type of each array element. Raise UserError if the cursor is invalid.
     """
     try:
+        # Restore the base64 padding, which `encoded` removes.
         values = json.loads(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)))
     except (binascii.Error, ValueError, RecursionError):
         raise strange() from None
@@ -380,6 +383,7 @@ def wants_lines(request: Request) -> bool:
     accept = request.headers.get("accept", "")
     if NDJSON not in accept:
         return False
+    # A wildcard counts half, so that NDJSON wins if the client names it with the same quality.
     json_quality = max(_quality(accept, "application/json"), _quality(accept, "*/*") / 2)
     return _quality(accept, NDJSON) > json_quality
 
@@ -388,7 +392,7 @@ def _quality(accept: str, media_type: str) -> float:
     for part in accept.split(","):
         name, *parameters = (word.strip() for word in part.split(";"))
         if name.lower() == media_type:
-            quality = next((p[2:] for p in parameters if p.startswith("q=")), "1")
+            quality = next((text.removeprefix("q=") for text in parameters if text.startswith("q=")), "1")
             return float(quality) if quality.replace(".", "", 1).isdecimal() else 0.0
     return 0.0
 

@@ -50,9 +50,9 @@ def planned(
         for host, plan in all_plans.items()
         if host in stored_hosts
     }
-    split = describe_split_brain(databases)
-    if split:
-        warning = WarningView(code="split-brain", message=split, remedy=SPLIT_REMEDY)
+    split_brain = describe_split_brain(databases)
+    if split_brain:
+        warning = WarningView(code="split-brain", message=split_brain, remedy=SPLIT_REMEDY)
         local_plan = local_plan.model_copy(update={"warning_details": (warning, *local_plan.warning_details)})
     return local_plan.beside(*peer_plans.values())
 
@@ -66,30 +66,30 @@ def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 
 
-def _plan_from_reply(host: str, part: list[PlanView] | VswitchctlError, here: PlanView) -> PlanView:
-    if not isinstance(part, VswitchctlError):
-        plan = part[0].located(host)
-        if "interruptions" in part[0].model_fields_set:
+def _plan_from_reply(host: str, reply: list[PlanView] | VswitchctlError, local_plan: PlanView) -> PlanView:
+    if not isinstance(reply, VswitchctlError):
+        plan = reply[0].located(host)
+        if "interruptions" in reply[0].model_fields_set:
             return plan
-        return _unasked(plan, host, "runs a release before 0.10.0", here)
-    if isinstance(part, InvalidTopology):
-        raise part
-    if not isinstance(part, RetryableError | NotFound):
-        raise type(part)(f"on host '{host}': {part.message}", part.remedy)
+        return _with_unknown_interruptions(plan, host, "runs a release before 0.10.0", local_plan)
+    if isinstance(reply, InvalidTopology):
+        raise reply
+    if not isinstance(reply, RetryableError | NotFound):
+        raise type(reply)(f"on host '{host}': {reply.message}", reply.remedy)
     warning = WarningView(
         code="host-unreachable",
-        message=part.message,
+        message=reply.message,
         remedy=f"to see the changes for host '{host}', run the plan again when that host is available",
     )
     plan = PlanView(
-        topology=here.topology, generation=here.generation, changes=(), warning_details=(warning,)
+        topology=local_plan.topology, generation=local_plan.generation, changes=(), warning_details=(warning,)
     )
-    return _unasked(plan, host, "did not answer", here)
+    return _with_unknown_interruptions(plan, host, "did not answer", local_plan)
 
 
-def _unasked(plan: PlanView, host: str, reason: str, here: PlanView) -> PlanView:
+def _with_unknown_interruptions(plan: PlanView, host: str, reason: str, local_plan: PlanView) -> PlanView:
     """Say in the plan of a host that its connections are unknown, if the change can cut any."""
-    if not here.may_cut_connections:
+    if not local_plan.may_cut_connections:
         return plan
     unknown = InterruptionView(
         kind=InterruptionKind.UNKNOWN,

@@ -1,4 +1,4 @@
-"""Warn in a plan about the API tokens that end with their tenant."""
+"""Warn in a plan about the API tokens that are revoked when their tenant is deleted."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from vswitchctl.pki.tokens import TokenService
 def with_token_warnings(
     plan: PlanView, tokens: TokenService, stored: Stored | None, kept_tenants: Collection[str]
 ) -> PlanView:
-    """Add a warning for each deleted tenant that has tokens. It names none, because viewers may plan."""
+    """Add a warning for each deleted tenant that has tokens.
+
+    The warning does not name the tokens, because viewers may request plans but may not list tokens.
+    """
     if stored is None:
         return plan
     deleted = stored.topology.tenants.keys() - set(kept_tenants)

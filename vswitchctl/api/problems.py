@@ -114,13 +114,15 @@ def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> 
     findings = []
     for error in errors:
         place = error["loc"]
-        message = f"unknown {_noun(place)}; {remedies[place]}" if place in remedies else error["msg"]
+        message = f"unknown {_kind_of_name(place)}; {remedies[place]}" if place in remedies else error["msg"]
         findings.append({"path": _printable(".".join(map(str, place))), "message": message})
     detail = "the request does not match the schema of this API route"
     remedy = "see /openapi.json"
     if unknown:
-        detail = _printable(f"the route {route} has no {_noun(unknown[0])} '{unknown[0][-1]}'")
-        remedy = remedies[unknown[0]]
+        first_place = unknown[0]
+        name = first_place[-1]
+        detail = _printable(f"the route {route} has no {_kind_of_name(first_place)} '{name}'")
+        remedy = remedies[first_place]
     return Problem(
         type=URN + "invalid-request",
         title="invalid request",
@@ -131,7 +133,7 @@ def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> 
     )
 
 
-def _noun(place: Place) -> str:
+def _kind_of_name(place: Place) -> str:
     return "parameter" if place[0] == "query" else "field"
 
 

@@ -22,10 +22,10 @@ def with_findings(plan: PlanView, request: Request, submitted: Topology) -> Plan
     if not any(warning.code == VALIDATION for warning in plan.warning_details):
         return plan
     findings = request.state.warnings if is_yaml(request) else validate_submitted(submitted)
-    # The keys are not compared, because expanding a short form can change them.
-    known = {(finding.message, finding.remedy) for finding in findings}
+    # Ignore where in the document a warning is, because expanding a short form can change its key.
+    document_warnings = {(finding.message, finding.remedy) for finding in findings}
     warnings = tuple(
-        warning.model_copy(update={"in_document": (warning.message, warning.remedy) in known})
+        warning.model_copy(update={"in_document": (warning.message, warning.remedy) in document_warnings})
         for warning in plan.warning_details
     )
     return plan.model_copy(update={"warning_details": warnings})

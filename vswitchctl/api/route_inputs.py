@@ -53,7 +53,8 @@ class RouteInputs:
             return _dry_run_remedy(route)
         is_parameter = place[0] == "query"
         known = sorted(self.parameters if is_parameter else _fields_at(self.body, place[1:-1]))
-        if not is_parameter and len(place) == 2 and name in self.parameters:
+        is_top_level_field = not is_parameter and len(place) == 2
+        if is_top_level_field and name in self.parameters:
             return f"send '{name}' as a query parameter"
         suggestion = nearest(name, known)
         if suggestion:
@@ -132,7 +133,8 @@ def _models_in(annotation: Any) -> list[type[BaseModel]]:
 def _fields_at(annotation: Any, place: Place) -> set[str]:
     """Return the fields of the object at a place in a body.
 
-    Beside fields, the place of a pydantic error has positions, the keys of mappings and the kinds of nodes.
+    A step of `place` that names a field descends into it, and a step that names a kind of node selects that
+    model. Other steps, such as list positions and the keys of mappings, are skipped.
     """
     models = [_field_types(model) for model in _models_in(annotation)]
     for step in map(str, place):

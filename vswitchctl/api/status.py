@@ -50,7 +50,7 @@ class _Scope:
     - A background check omits the problems that the peers report themselves, and reloads no VMs.
     """
 
-    known: Mapping[str, StoredHost]
+    stored_hosts: Mapping[str, StoredHost]
     intent: Intent
     peers: Set[str] = frozenset()
     named_hosts: Set[str] = frozenset()
@@ -59,19 +59,21 @@ class _Scope:
 
 def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = None) -> StatusView:
     """Return the status of the whole site or of this host. `name` limits it to what concerns one object."""
-    known: Mapping[str, StoredHost] = {}
+    stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}
     try:
-        known = peers.known()
+        stored_hosts = peers.known()
         intent = host.store.read()
     except Unreachable:
         # The diagnostic checks report an unreachable database, but a name cannot be looked up without it.
         if name is not None:
             raise
     if all_hosts:
-        scope = _Scope(known, intent, known.keys() - {host.name}, _hosts_of(intent))
+        scope = _Scope(
+            stored_hosts, intent, peers=stored_hosts.keys() - {host.name}, named_hosts=_hosts_of(intent)
+        )
     else:
-        scope = _Scope(known, _topologies_on(host.name, intent))
+        scope = _Scope(stored_hosts, _topologies_on(host.name, intent))
     endpoints = Endpoints(scope.intent)
     hosts = {host.name, *scope.peers, *scope.named_hosts}
     subject = None if name is None else Subject(name, scope.intent, hosts, endpoints)
@@ -105,20 +107,23 @@ def find_watched_problems(
     A share has the host's own problems, and those that only a comparison with its neighbours reveals. Its
     cost does not grow with the number of hosts, and it needs no replica of the whole database.
     """
-    known: Mapping[str, StoredHost] = {}
+    stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}
     with suppress(Unreachable):
-        known = peers.registered()
+        stored_hosts = peers.registered()
         intent = _topologies_on(host.name, own_store.read())
     named_hosts = _hosts_of(intent)
     # One host also looks at the other topologies, because a topology may have no running host at all.
-    if own_store is not host.store and own_store.connected and host.name == min(known, default=""):
+    is_first_host = host.name == min(stored_hosts, default="")
+    if own_store is not host.store and own_store.connected and is_first_host:
         with suppress(Unreachable):
             named_hosts |= read_named_hosts(settings)
-    # The absence of a host in maintenance explains dead tunnels also on hosts that are not its neighbours.
-    asked = neighbours(host.name, known) | host.maintenance.hosts().intersection(known.keys() - {host.name})
-    scope = _Scope(known, intent, asked, named_hosts, is_background=True)
-    return _status(host, peers, scope, intent)[0].problems
+    # Also ask every host in maintenance. If such a host is off, that explains the dead tunnels to it.
+    peers_in_maintenance = host.maintenance.hosts().intersection(stored_hosts.keys() - {host.name})
+    asked = neighbours(host.name, stored_hosts) | peers_in_maintenance
+    scope = _Scope(stored_hosts, intent, peers=asked, named_hosts=named_hosts, is_background=True)
+    status, _ = _status(host, peers, scope, intent)
+    return status.problems
 
 
 def neighbours(host: str, hosts: Collection[str]) -> set[str]:
@@ -148,7 +153,7 @@ def _status(
     )
     part_replies = _query_peers(peers, scope.peers, "/topologies:parts")
     health = [*host.health.views(), *_health_of_others(health_replies, scope)]
-    health += map(missing_host, sorted(scope.named_hosts - scope.known.keys() - {host.name}))
+    health += map(missing_host, sorted(scope.named_hosts - scope.stored_hosts.keys() - {host.name}))
 
     # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
     stopped = {
@@ -159,6 +164,7 @@ def _status(
     findings = _diagnose(host, peers, scope, {host.name, *scope.peers} - stopped)
     parts = [*host.inventory.parts(), *parse_successful_replies(part_replies, PartView)] if intent else []
     parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
+    # A topology is silent if one of its other hosts has not reported its state.
     reported = {(part.topology, part.host) for part in parts}
     silent_topologies = {
         name
@@ -184,7 +190,7 @@ def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> It
 
 def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[FindingView]:
     """Run the checks of `vswitchctl doctor` on the hosts, and look for split brain and clock skew."""
-    known = scope.known
+    stored_hosts = scope.stored_hosts
     peer_names = hosts - {host.name}
     asked_at = time.time()
     doctor_replies = _query_peers(
@@ -195,8 +201,8 @@ def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[
     if host.name in hosts:
         findings += located(host.doctor(reload_vms=not scope.is_background), host.name)
     if peer_names:
-        views = own_views(host, known) if host.name in hosts else []
-        views += read_others(known, host_replies)
+        views = own_views(host, stored_hosts) if host.name in hosts else []
+        views += read_others(stored_hosts, host_replies)
         findings += host_checks.findings(views, asked_at, time.time())
     for peer, reply in doctor_replies.items():
         try:

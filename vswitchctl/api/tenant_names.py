@@ -7,12 +7,13 @@ from vswitchctl.topology.queries.tenants import TenantPart
 from vswitchctl.topology.queries.vm_references import named_ends
 
 
-def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
+def has_entity(ownership: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
     """Return whether the tenant owns an object with the given name, such as 'web1' or 'shop/web1'.
 
-    `kinds` lists the object types to search, such as 'nodes' or 'networks'.
+    `kinds` lists the object types to search, such as 'nodes' or 'networks'. The type '' means that `text`
+    already includes its type, as in 'nodes/web1'. `ownership` holds the tenant's objects in each topology.
     """
-    for topology, owned in known.items():
+    for topology, owned in ownership.items():
         for kind in kinds:
             prefix = f"{kind}/" if kind else ""
             if (
@@ -23,14 +24,16 @@ def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) 
     return False
 
 
-def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
+def own_endpoint(ownership: dict[str, TenantPart], text: str) -> str:
     """Look up one of the tenant's endpoints, and return its full name 'TOPOLOGY/ENDPOINT'.
 
     The short name alone could also match another tenant's endpoint.
     """
-    topologies = [name for name in known if has_entity({name: known[name]}, text, ("interfaces", "nodes"))]
+    topologies = [
+        name for name in ownership if has_entity({name: ownership[name]}, text, ("interfaces", "nodes"))
+    ]
     if not topologies:
-        return _vm_endpoint(known, text)
+        return _vm_endpoint(ownership, text)
     if len(topologies) > 1:
         raise UserError(
             f"endpoint '{text}' exists in several topologies: {', '.join(topologies)}",
@@ -40,13 +43,13 @@ def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
     return prefix + text.removeprefix(prefix)
 
 
-def _vm_endpoint(known: dict[str, TenantPart], text: str) -> str:
+def _vm_endpoint(ownership: dict[str, TenantPart], text: str) -> str:
     """Find the interface of a tenant's VM from a name of the form '[TOPOLOGY/]NETWORK/VM'.
 
     Raise NotFound if no interface matches, and UserError if several interfaces match.
     """
     endpoints = []
-    for topology, owned in known.items():
+    for topology, owned in ownership.items():
         spellings = dict.fromkeys((text, text.removeprefix(f"{topology}/")))
         for name in spellings:
             if "/" in name:

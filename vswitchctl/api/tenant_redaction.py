@@ -22,8 +22,11 @@ def redact(view: V, names: Set[str]) -> V:
 
 @function_cache(maxsize=256)
 def _pattern(names: frozenset[str]) -> re.Pattern[str]:
-    words = "|".join(map(re.escape, names))  # Two hyphens separate the ends in the name of a link.
-    return re.compile(rf"(?:(?<=--)|(?<![\w.-]))(?:{words})(?:(?=--)|(?![\w-]|\.\w))")
+    words = "|".join(map(re.escape, names))
+    # A single hyphen or a dot can be part of a longer name, but "--" separates the ends in a link's name.
+    name_start = r"(?:(?<=--)|(?<![\w.-]))"
+    name_end = r"(?:(?=--)|(?![\w-]|\.\w))"
+    return re.compile(f"{name_start}(?:{words}){name_end}")
 
 
 def _redact(value: Any, pattern: re.Pattern[str]) -> Any:

@@ -148,17 +148,18 @@ class TenantScope:
         """Filter a list down to the tenant's objects, and remove any mention of other tenants' objects."""
         return self._views(views, self._owned_by_topology())
 
-    def _views(self, views: Iterable[V], known: Mapping[str, TenantPart]) -> tuple[V, ...]:
+    def _views(self, views: Iterable[V], ownership: Mapping[str, TenantPart]) -> tuple[V, ...]:
         tenant_id = cache(self._tenant_id)
-        own = []
+        visible_views = []
         for view in views:
             topology = getattr(view, "topology", "")
-            if topology not in known or not _is_own(view, known[topology], self._tenant.name):
+            if topology not in ownership or not _is_own(view, ownership[topology], self._tenant.name):
                 continue
+            # Hide the records of a deleted tenant that had the same name.
             recorded_id = getattr(view, "tenant_id", "")
             if not recorded_id or recorded_id == tenant_id(topology):
-                own.append(_without_foreign_names(view, known[topology]))
-        return tuple(own)
+                visible_views.append(_without_foreign_names(view, ownership[topology]))
+        return tuple(visible_views)
 
     def _tenant_id(self, topology: str) -> str | None:
         return self._host.inventory.stored(topology).tenant_ids.get(self._tenant.name)
@@ -283,20 +284,20 @@ class TenantScope:
                 )
         self._check_filters(filters)
 
-    def _check_filters(self, asked: Mapping[str, Any]) -> None:
+    def _check_filters(self, filters: Mapping[str, Any]) -> None:
         """Raise NotFound if a query filter names an object that the tenant does not own."""
-        if all(asked.get(name) is None for name in ("tenant", "topology", "bridge", *ENTITY_FILTERS)):
+        if all(filters.get(name) is None for name in ("tenant", "topology", "bridge", *ENTITY_FILTERS)):
             return
         ownership = self._owned_by_topology()
-        if asked.get("tenant") not in (None, self._tenant.name, str(self._tenant)):
-            raise NotFound(f"unknown tenant '{asked['tenant']}'")
-        if asked.get("topology") is not None:
-            self._owned_in(asked["topology"])
-        bridge = asked.get("bridge")
+        if filters.get("tenant") not in (None, self._tenant.name, str(self._tenant)):
+            raise NotFound(f"unknown tenant '{filters['tenant']}'")
+        if filters.get("topology") is not None:
+            self._owned_in(filters["topology"])
+        bridge = filters.get("bridge")
         if bridge is not None and not any(bridge in owned.bridges for owned in ownership.values()):
             raise NotFound(f"unknown bridge '{bridge}'")
         for name, (noun, kinds) in ENTITY_FILTERS.items():
-            text = asked.get(name)
+            text = filters.get(name)
             if isinstance(text, str) and not has_entity(ownership, text, kinds):
                 raise NotFound(f"unknown {noun} '{text}'")
 
@@ -329,7 +330,10 @@ class TenantScope:
         return redact(self._without_foreign_fault(view), _foreign_names(ownership))
 
     def _own_destination(self, ownership: dict[str, TenantPart], text: str) -> str:
-        """Return the tenant's endpoint or a DNS name. Its final dot keeps it from naming a foreign node."""
+        """Return the full name of the tenant's endpoint, or else `text` as a DNS name.
+
+        The DNS name gets a final dot, so that the trace cannot mistake it for another tenant's node.
+        """
         try:
             return own_endpoint(ownership, text)
         except NotFound:
@@ -348,14 +352,14 @@ class TenantScope:
                 return view.model_copy(update={direction: hidden, "sentence": summary})
         return view
 
-    def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
+    def _foreign_path_error(self, ways: Iterable[Way], ownership: dict[str, TenantPart]) -> Forbidden:
         """Return the error for a packet trace that passes through objects that the tenant does not own.
 
         The message names none of these objects, except for ACLs that the tenant can already see on its own
         interfaces.
         """
         shared_acls = {}
-        for name, owned in known.items():
+        for name, owned in ownership.items():
             for interface in owned.document.endpoints().values():
                 for acl in interface.acls:
                     if Section.ACLS.id(acl) not in owned.entities:
@@ -382,10 +386,10 @@ class TenantScope:
             ),
         )
 
-    def _may_see_path(self, way: Way, known: dict[str, TenantPart]) -> bool:
-        entities = _qualified_entities(known)
+    def _may_see_path(self, way: Way, ownership: dict[str, TenantPart]) -> bool:
+        entities = _qualified_entities(ownership)
         visible_ends: set[str] = set()
-        for topology, owned in known.items():
+        for topology, owned in ownership.items():
             visible_ends.update(owned.ends, owned.document.nodes)
             visible_ends.update(service_end(network) for network in owned.document.networks)
             nodes = self._host.inventory.document(topology).nodes
@@ -411,44 +415,47 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
     return {field.name: getattr(query, field.name) for field in fields(query)}
 
 
-def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
+def _is_own(view: View, owned: TenantPart, tenant: str) -> bool:
     """Return whether the tenant owns the object that `view` describes."""
     view_tenant = getattr(view, "tenant", "")
     if not view.owner:
         return False
     if view_tenant:
         return view_tenant == tenant
-    return view.owner.format_map(vars(view)) in mine.entities
+    # `owner` is a template that the view's fields fill in to give the ID of the owning object.
+    return view.owner.format_map(vars(view)) in owned.entities
 
 
-def _without_foreign_names(view: V, mine: TenantPart) -> V:
+def _without_foreign_names(view: V, owned: TenantPart) -> V:
     """Return `view` with the names of other tenants' objects removed."""
-    visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
-    return redact(view.model_copy(update=visible) if visible else view, mine.foreign_names)
+    visible = {section: owned.of(section, getattr(view, section)) for section in view.own_names}
+    return redact(view.model_copy(update=visible) if visible else view, owned.foreign_names)
 
 
 def _foreign_names(ownership: Mapping[str, TenantPart]) -> frozenset[str]:
     return frozenset(name for owned in ownership.values() for name in owned.foreign_names)
 
 
-def _tenant_summary(view: TopologyView, mine: TenantPart, tenant: TenantView | None) -> TopologyView:
+def _tenant_summary(view: TopologyView, owned: TenantPart, tenant: TenantView | None) -> TopologyView:
     """Return a summary of a topology that covers only one tenant's objects.
 
     The overall status message is left out, because it could mention objects of other tenants.
     """
-    document = mine.document
+    document = owned.document
     status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {"reason": ""}
     counts = {"nodes": len(document.nodes), "networks": len(document.networks), "links": len(document.links)}
     return view.model_copy(update={"description": "", **counts, **status})
 
 
-def _tenant_detail(detail: TopologyDetail, mine: TenantPart, tenants: Iterable[TenantView]) -> TopologyDetail:
+def _tenant_detail(
+    detail: TopologyDetail, owned: TenantPart, tenants: Iterable[TenantView]
+) -> TopologyDetail:
     tenant = next((view for view in tenants if view.topology == detail.view.name), None)
     return TopologyDetail(
-        view=_tenant_summary(detail.view, mine, tenant),
-        document=mine.document,
-        tags={net: tag for net, tag in detail.tags.items() if net in mine.document.networks},
-        entities=tuple(status for status in detail.entities if status.entity in mine.entities),
+        view=_tenant_summary(detail.view, owned, tenant),
+        document=owned.document,
+        tags={net: tag for net, tag in detail.tags.items() if net in owned.document.networks},
+        entities=tuple(status for status in detail.entities if status.entity in owned.entities),
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
 from fastapi import Depends, Query, Request
 from fastapi.exceptions import RequestValidationError
@@ -96,11 +96,16 @@ def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topolog
     return topology if stored_topology is None else reuse_unchanged_objects(topology, stored_topology)
 
 
+class _ParsedFile(NamedTuple):
+    file: ReadFile
+    document: TopologyDocument
+
+
 class FileParser:
     """A YAML topology parser that saves time by reusing unchanged objects from the previous parse."""
 
     def __init__(self) -> None:
-        self._last: tuple[ReadFile, TopologyDocument] | None = None
+        self._last: _ParsedFile | None = None
 
     @without_collecting
     def __call__(
@@ -113,11 +118,11 @@ class FileParser:
         except Unreadable as error:
             raise InvalidTopology(tuple(source.findings)) from error
         last = self._last
-        if last is None or (last[0].text, last[0].name) != (text, name):
+        if last is None or (last.file.text, last.file.name) != (text, name):
             read = read_again(
                 text,
                 name,
-                last and last[0],
+                None if last is None else last.file,
                 lambda topology: standalone_nodes(topology, stored(topology.name)),
             )
             file = ReadFile(name, text, read)
@@ -128,7 +133,7 @@ class FileParser:
         if topology is not document.topology:
             document = document.model_copy(update={"topology": topology})
             file = replace(file, document=replace(file.document, topology=topology))
-        self._last = file, document
+        self._last = _ParsedFile(file, document)
         return document, file.document.warnings
 
 

@@ -41,6 +41,7 @@ def validation(draft: Draft) -> ValidationView:
     """Validate a topology, and return its errors, its warnings and the flow count of each ACL."""
 
     def place(path: Path) -> Place:
+        # Sources are stored for each object, so use only the section and the name, as in 'acls/web'.
         return place_of_source(draft.sources.get("/".join(map(str, path[:2])), ""))
 
     document = load_data(draft.topology, draft.sources)

@@ -114,6 +114,7 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
     file, _, acl = name.rpartition("/")
     if is_file(file):
         return _select_rules(client, f"{topology_name(client, file)}/{acl}")
+    # Accept `vswitchctl acls list`, unless an ACL or a topology has that name.
     if name == "list":
         return rules
     from vswitchctl.topology.similar_names import suggest_name

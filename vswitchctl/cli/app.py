@@ -58,7 +58,8 @@ def run(
     except ValueError as error:
         raise UserError("the address for --listen is invalid", str(error)) from error
     tls_files = (key, certificate, switch_ca)
-    if set(map(bool, tls_files)) != {address.startswith("ssl:")}:
+    tls_files_fit = all(tls_files) if address.startswith("ssl:") else not any(tls_files)
+    if not tls_files_fit:
         raise UserError(
             "an ssl: address and the options --key, --certificate and --switch-ca belong together",
             "give all of them, or none",

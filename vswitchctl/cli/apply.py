@@ -136,7 +136,8 @@ def confirm(
         loses_assertion = any(
             change.kind == "assertion" and change.action != "add" for change in declared_changes
         )
-        if not changes_hosts and not loses_assertion:  # Such a change needs no --yes.
+        # A script needs no --yes for a change that touches no host and weakens no assertion.
+        if not changes_hosts and not loses_assertion:
             return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
@@ -154,51 +155,54 @@ def finish(
 
     If `timeout` is None, print the current state without waiting.
     """
-    last = operation if timeout is None else _wait_for_operation(client, operation, timeout)
+    latest = operation if timeout is None else _wait_for_operation(client, operation, timeout)
     if json:
-        _print_operation(last, plan)
-    elif last.state == "done":
-        print_text(_format_success(last, plan))
-    elif last.state == "running":
+        _print_operation(latest, plan)
+    elif latest.state == "done":
+        print_text(_format_success(latest, plan))
+    elif latest.state == "running":
         print_text(
-            f"{last.topology}: the {last.kind} operation has started (operation ID: {last.id}); to see "
-            f"the progress, run: vswitchctl show topology {last.topology}"
+            f"{latest.topology}: the {latest.kind} operation has started (operation ID: {latest.id}); to see "
+            f"the progress, run: vswitchctl show topology {latest.topology}"
         )
-    for error in last.errors:
+    for error in latest.errors:
         error_line(error)
-    if last.state == "failed":
-        if not last.errors:
+    if latest.state == "failed":
+        if not latest.errors:
             error_line(
-                f"the {last.kind} operation on topology '{last.topology}' failed; to see the cause, "
-                f"run: vswitchctl show topology {last.topology}"
+                f"the {latest.kind} operation on topology '{latest.topology}' failed; to see the cause, "
+                f"run: vswitchctl show topology {latest.topology}"
             )
         raise typer.Exit(1)
 
 
-def _print_operation(last: OperationView, plan: PlanView | None) -> None:
+def _print_operation(operation: OperationView, plan: PlanView | None) -> None:
     """Print an operation as JSON, with the interruptions of its plan if there are any."""
     interruptions = getattr(plan, "interruptions", ())
     if not interruptions:
-        print_json(last)
+        print_json(operation)
         return
     from pydantic_core import to_jsonable_python
 
-    print_json({**to_jsonable_python(last), "interruptions": to_jsonable_python(interruptions)})
+    print_json({**to_jsonable_python(operation), "interruptions": to_jsonable_python(interruptions)})
 
 
-def _format_success(last: OperationView, plan: PlanView | None) -> str:
+def _format_success(operation: OperationView, plan: PlanView | None) -> str:
     """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
 
     The daemon counts only its own host's changes, so the total for several hosts is taken from `plan`.
     """
-    changes = counted(last.total, "change")
-    if last.hosts and plan is not None:
-        changes = f"{counted(len(plan.changes) + flow_total(plan), 'change')} on {len(last.hosts) + 1} hosts"
-    elif last.hosts:
+    changes = counted(operation.total, "change")
+    if operation.hosts and plan is not None:
+        # `operation.hosts` lists only the other hosts.
+        changes = (
+            f"{counted(len(plan.changes) + flow_total(plan), 'change')} on {len(operation.hosts) + 1} hosts"
+        )
+    elif operation.hosts:
         changes = f"the host that received the request made {changes}"
-    state = "destroyed" if last.kind == "destroy" else "in sync"
-    details = ", ".join((f"generation {last.generation}", changes, f"{last.seconds:.1f} s"))
-    return f"{last.topology}: {state} ({details})"
+    state = "destroyed" if operation.kind == "destroy" else "in sync"
+    details = ", ".join((f"generation {operation.generation}", changes, f"{operation.seconds:.1f} s"))
+    return f"{operation.topology}: {state} ({details})"
 
 
 def _wait_for_operation(client: Client, operation: OperationView, timeout: float) -> OperationView:

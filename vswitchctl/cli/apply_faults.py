@@ -28,7 +28,8 @@ def print_faults(client: Client, topology: str) -> None:
         subject = "the other hosts" if host == "*" else f"host {host}"
         print_lines([f"warning: the health of {subject} is unknown: {reason}"], err=True)
     root_faults = without_consequences(faults)
-    # List each cause once, with the reason of its first fault, and in the order of its last fault.
+    # List each cause once. A dict keeps the last value of a key, so reading the faults backwards gives each
+    # cause the reason of its first fault.
     reason_by_cause = {fault.cause: fault.reason for fault in reversed(root_faults)}
     reasons = list(reversed(reason_by_cause.values()))
     if not reasons:

@@ -221,6 +221,7 @@ def set_address(
 
         def stop_daemon() -> None:
             launch.stop_daemon(previous)
+            # Start the daemon again even after an error. By then, `settings` is new if the change succeeded.
             stack.callback(lambda: launch.up(settings, lambda _: None))
 
         is_complete = change.run(stop_daemon)

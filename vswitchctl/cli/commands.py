@@ -142,6 +142,7 @@ def commands_of(file: str) -> dict[str, Any]:
             app.command()(getattr(module, name))
     _use_shared_classes(app)
     commands: dict[str, Any] = dict(get_group(app).commands)
+    # The first dictionary sets the order, and the second adds any commands that SECTIONS omits.
     return {name: commands[name] for name in names} | commands
 
 

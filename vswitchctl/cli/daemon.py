@@ -150,6 +150,7 @@ def _run_and_report(work: Callable[[Callable[[str], None], Callable[[str], None]
     """
     steps: list[str] = []
     messages: list[str] = []
+    # `work` takes two callbacks: one for the steps, which only --json shows, and one for the messages.
     work(steps.append, messages.append if json else lambda message: print_lines([message]))
     if json:
         print_json({"steps": steps, "messages": messages})

@@ -314,7 +314,7 @@ def _format_restored(file: Path, result: Restored) -> list[str]:
     ]
     if result.reserved:
         lines.append("these addresses are reserved until their VMs come back:")
-        lines += [f"  {one.description}: {' '.join(one.addresses)}" for one in result.reserved]
+        lines += [f"  {entry.description}: {' '.join(entry.addresses)}" for entry in result.reserved]
     return lines
 
 
@@ -365,14 +365,14 @@ def _load_settings_as_root(ctx: typer.Context) -> Settings:
 
 
 def _print_result(
-    json: bool, document: dict[str, object], text: str | list[str], kept: Path | None = None
+    json: bool, document: dict[str, object], text: str | list[str], backup_file: Path | None = None
 ) -> None:
     if json:
         print_json(document)
         return
     print_lines([text] if isinstance(text, str) else text)
-    if kept is not None:
-        print_text(f"the previous database is saved in the file {kept}")
+    if backup_file is not None:
+        print_text(f"the previous database is saved in the file {backup_file}")
 
 
 def _format_summary(view: ClusterView) -> str:

@@ -89,16 +89,16 @@ def events(
     filters: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
     query = {name: value for name, value in filters.items() if value}
     logs = HostLogs(ctx, lambda client: client.list("/events", EventView, **query, format="json"))
-    found = (
+    entries = (
         logs.follow(lambda client, reconnect: client.follow(query, reconnect)) if follow else logs.stored()
     )
-    selected = ((name, view) for name, view in found if start is None or view.time >= start)
+    selected = ((host_name, view) for host_name, view in entries if start is None or view.time >= start)
     if json:
         print_as_data(selected, is_stream=follow)
         return
     terminal = console()
-    for name, view in selected:
-        terminal.print(event_text(view, logs.label(name)), soft_wrap=True)
+    for host_name, view in selected:
+        terminal.print(event_text(view, logs.label(host_name)), soft_wrap=True)
 
 
 def event_text(view: EventView, host_label: str = "") -> Text:

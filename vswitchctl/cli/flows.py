@@ -260,11 +260,13 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
 
     If the flows come from several hosts, each heading also names the host.
     """
-    terminal = console().is_terminal
+    is_terminal = console().is_terminal
     several_hosts = len({view.host for view in views}) > 1
-    for (host, bridge, table), members in groupby(views, key=lambda v: (v.host, v.bridge, v.table)):
+    for (host, bridge, table), members in groupby(
+        views, key=lambda view: (view.host, view.bridge, view.table)
+    ):
         title = f"{host} {bridge} {table}" if several_hosts else f"{bridge} {table}"
-        if terminal:
+        if is_terminal:
             print_text(title)
             print_table(_COLUMNS, map(_flow_row, members))
         else:

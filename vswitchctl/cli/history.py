@@ -90,17 +90,7 @@ def history(
     if json:
         print_json(views)
     elif name is None:
-        rows = (
-            (
-                view.topology,
-                str(view.generation),
-                _format_time(view),
-                view.kind,
-                view.by,
-                _format_summary(view),
-            )
-            for view in views[-MAX_LISTED:]
-        )
+        rows = ((view.topology, *_generation_row(view)) for view in views[-MAX_LISTED:])
         print_table(("TOPOLOGY", *COLUMNS), rows)
         if len(views) > MAX_LISTED:
             count = f"{'at least ' if len(views) == MAX_COUNTED else ''}{len(views) - MAX_LISTED:,}"
@@ -109,13 +99,11 @@ def history(
                 f"{changes} not shown; to see the full history of a topology, run: vswitchctl history NAME"
             )
     else:
-        print_table(
-            COLUMNS,
-            (
-                (str(view.generation), _format_time(view), view.kind, view.by, _format_summary(view))
-                for view in views
-            ),
-        )
+        print_table(COLUMNS, map(_generation_row, views))
+
+
+def _generation_row(view: GenerationView) -> tuple[str, ...]:
+    return str(view.generation), _format_time(view), view.kind, view.by, _format_summary(view)
 
 
 def rollback(

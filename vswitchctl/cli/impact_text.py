@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 def impact_lines(view: ImpactView) -> Iterator[str]:
-    least = "" if getattr(view, "complete", True) else "at least "  # Older daemons do not send this field.
+    at_least = "" if getattr(view, "complete", True) else "at least "  # Older daemons do not send this field.
     yield (
-        f"Impact: the change allows {least}{counted(view.gained, 'new path')} and blocks "
-        f"{least}{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."
+        f"Impact: the change allows {at_least}{counted(view.gained, 'new path')} and blocks "
+        f"{at_least}{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."
     )
     for line in view.lines:
         yield from _traffic_change_lines(line)

@@ -134,14 +134,18 @@ def init(
     to_stdout = str(file) == "-"
     if not to_stdout:
         files.check_target(file, force=force)
+    topology_name = _default_name(file, template) if name is None else name
+    host_addresses = parse_hosts(hosts or ())
+    outside_ip, outside_prefix = parse_outside_address(outside_address)
     request = Request(
-        template,
-        _default_name(file, template) if name is None else name,
-        interface,
-        parse_hosts(hosts or ()),
-        underlay,
-        *parse_outside_address(outside_address),
-        parse_address("--next-hop", next_hop),
+        template=template,
+        name=topology_name,
+        interface=interface,
+        hosts=host_addresses,
+        underlay=underlay,
+        outside_address=outside_ip,
+        outside_prefix=outside_prefix,
+        next_hop=parse_address("--next-hop", next_hop),
     )
     own_name = "" if template is Template.NAT else context.settings(ctx).host
     proposal = propose(request, read_host_network(), own_name, _cluster_hosts(ctx, request))

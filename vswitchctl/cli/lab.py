@@ -169,12 +169,12 @@ def shell(lab: LabArgument, host: HostArgument) -> None:
     raise typer.Exit(_run_on_host(lab, host, ["bash", "--norc"], prompt))
 
 
-def _run_on_host(name: str, host: str, command: list[str], more: dict[str, str]) -> int:
+def _run_on_host(name: str, host: str, command: list[str], extra_environment: dict[str, str]) -> int:
     from vswitchctl.lab.run_in_host import run_inside
 
     _require_root()
     machine, environment = _find_lab(name).inside(host)
-    return run_inside(machine, command, {**environment, **more})
+    return run_inside(machine, command, {**environment, **extra_environment})
 
 
 @group.command()
@@ -322,6 +322,7 @@ def _print_labs(labs: list[Lab], json: bool) -> None:
 
 def _host_rows(view: LabView) -> Iterator[tuple[str, ...]]:
     if view.unknown:
+        # `unknown` fills the last column, FAULTS, and the columns about a host get a dash.
         yield (view.name, *("-" for _ in COLUMNS[1:-1]), view.unknown)
     for host in view.hosts:
         pids = (

@@ -287,6 +287,7 @@ def evacuate(
         leave=tuple(resource.value for resource in leave or ()),
         auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
     )  # fmt: skip
+    # Leave `to` unset unless it is given, because the daemon warns about an empty list.
     if to:
         request = EvacuationRequest(to=tuple(to), parallel=parallel, **request.way())
     results: dict[str, EvacuationProgress] = {}

@@ -89,12 +89,12 @@ def _vm_name(view: MigrationView) -> str:
 
 
 def _migration_row(view: MigrationView) -> Sequence[str]:
-    left = sum(view.left.values())
+    left_behind = sum(view.left.values())
     took = "" if view.open else _format_ms(view.took_ms)
     return (
         view.id, _format_start(view), _vm_name(view), view.from_host, view.to_host,
         _replace_hyphens(view.outcome),
-        took, f"{view.connections}, {left} left" if left else str(view.connections),
+        took, f"{view.connections}, {left_behind} left" if left_behind else str(view.connections),
     )  # fmt: skip
 
 

@@ -107,7 +107,17 @@ def put(
             return list(client.topology(topology).document.tenants)
 
     document, source = load_node(file, name, stored_tenants)
-    _change_node(ctx, topology, name, document, source, dry_run, timeout if wait else None, json, verbose)
+    _change_node(
+        ctx,
+        topology,
+        name,
+        document=document,
+        source=source,
+        dry_run=dry_run,
+        timeout=timeout if wait else None,
+        json=json,
+        verbose=verbose,
+    )
 
 
 def remove(
@@ -124,7 +134,17 @@ def remove(
 
     The command fails if the topology still refers to the node.
     """
-    _change_node(ctx, topology, name, None, "", dry_run, timeout if wait else None, json, verbose)
+    _change_node(
+        ctx,
+        topology,
+        name,
+        document=None,
+        source="",
+        dry_run=dry_run,
+        timeout=timeout if wait else None,
+        json=json,
+        verbose=verbose,
+    )
 
 
 def _change_node(

@@ -214,27 +214,35 @@ def _write_credentials(issued: IssuedCertificate, target: Path) -> None:
         write_certificate_files(target, issued)
 
 
-def _print_issued(host: str, issued: IssuedCertificate, where: Path, json: bool) -> None:
+def _print_issued(host: str, issued: IssuedCertificate, destination: Path, json: bool) -> None:
     if json:
         print_json(
-            {"host": host, "names": list(issued.names), "expires": issued.expires, "where": str(where)}
+            {"host": host, "names": list(issued.names), "expires": issued.expires, "where": str(destination)}
         )
     else:
-        print_text(f"wrote the certificate of host {host} to {where}, valid until {issued.expires:%Y-%m-%d}")
+        print_text(
+            f"wrote the certificate of host {host} to {destination}, valid until {issued.expires:%Y-%m-%d}"
+        )
 
 
-def _certificate_row(fact: CertificateFact, left: int) -> tuple[str, ...]:
+def _certificate_row(fact: CertificateFact, remaining_days: int) -> tuple[str, ...]:
     if fact.unknown:
         return str(fact.path), fact.host, "", "", ""
-    return str(fact.path), fact.name, f"{_expiry_date(fact):%Y-%m-%d}", str(left), ", ".join(fact.names)
+    return (
+        str(fact.path),
+        fact.name,
+        f"{_expiry_date(fact):%Y-%m-%d}",
+        str(remaining_days),
+        ", ".join(fact.names),
+    )
 
 
-def _certificate_json(fact: CertificateFact, left: int) -> dict[str, object]:
+def _certificate_json(fact: CertificateFact, remaining_days: int) -> dict[str, object]:
     if fact.unknown:
         return {"file": str(fact.path), "error": fact.unknown}
     return {
         "file": str(fact.path), "name": fact.name, "names": list(fact.names), "expires": _expiry_date(fact),
-        "days_left": left, "of_key": fact.key, "of_ca": fact.ca,
+        "days_left": remaining_days, "of_key": fact.key, "of_ca": fact.ca,
     }  # fmt: skip
 
 

@@ -14,7 +14,7 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
     if details is None:  # The daemon runs release 0.9.0 or older.
         return list(dict.fromkeys(view.warnings))
     texts = []
-    # The reply may be plain JSON, whose warnings cannot format themselves.
+    # Take the texts from `view.warnings`, because `apply` gets the details as plain JSON without methods.
     for warning, text in zip(details, view.warnings, strict=True):
         if document is None or not warning.in_document:
             texts.append(text.removeprefix("topology: warning: "))

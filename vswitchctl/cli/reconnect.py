@@ -34,5 +34,6 @@ class Reconnect:
             raise error
         if not self._backoff:
             note_line(f"{error.message}; the command will continue when {self._subject} is reachable again")
-        self._backoff = min(2 * self._backoff or FIRST_BACKOFF, MAX_BACKOFF)
+        next_backoff = 2 * self._backoff if self._backoff else FIRST_BACKOFF
+        self._backoff = min(next_backoff, MAX_BACKOFF)
         time.sleep(self._backoff)

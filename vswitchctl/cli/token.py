@@ -122,7 +122,8 @@ def invite(
         try:
             access = enable_access(plan)
         except (VswitchctlError, OSError):
-            with suppress(Unreachable):  # The first error says why. Nobody has seen the token's secret.
+            # Revoke the token. If that fails, it is harmless, because nobody has seen the token's secret.
+            with suppress(Unreachable):
                 client.send("DELETE", f"/tokens/{quote_name(token.id)}")
             raise
         if output is not None:
@@ -256,14 +257,14 @@ def _build_request(
     return request
 
 
-def _save_token(client: Client, made: CreatedToken, output: Path) -> None:
+def _save_token(client: Client, token: CreatedToken, output: Path) -> None:
     """Write a new token to a file. If the write fails, revoke the token and raise UserError."""
     from vswitchctl.pki.private_file import write_private
 
     try:
-        write_private(output, f"{made.secret}\n".encode())
+        write_private(output, f"{token.secret}\n".encode())
     except OSError as error:
-        client.send("DELETE", f"/tokens/{quote_name(made.id)}")
+        client.send("DELETE", f"/tokens/{quote_name(token.id)}")
         raise UserError(
             f"cannot write the token to the file {output} ({error.strerror}), so the new token was revoked",
             "name another file",

@@ -143,8 +143,8 @@ def _build_table(views: Sequence[TopView], by: By) -> Table:
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in columns(by):
-        right = column not in (by.upper(), "TENANT")
-        table.add_column(column, justify="right" if right else "left", no_wrap=True)
+        is_numeric = column not in (by.upper(), "TENANT")
+        table.add_column(column, justify="right" if is_numeric else "left", no_wrap=True)
     for view in views:
         table.add_row(*row(view, by))
     return table
@@ -170,6 +170,7 @@ def row(view: TopView, by: By) -> tuple[str, ...]:
 def number(value: float) -> str:
     """Format a rate with a metric prefix, such as '9.5', '950', '1.2k' or '3.4M'."""
     for unit in ("", "k", "M", "G"):
+        # The limits are the values that would round up to 1000 and to 10.0.
         if value < 999.5:
             return f"{value:.1f}{unit}" if 0 < value < 9.95 else f"{value:.0f}{unit}"
         value /= 1000

@@ -213,7 +213,8 @@ def trace(
         print_flows(view)
     else:
         print_stages(view)
-    if (view.back or view.forth).verdict == "unknown":
+    last_path = view.back or view.forth
+    if last_path.verdict == "unknown":
         raise typer.Exit(1)
     if not view.delivered:
         raise typer.Exit(EXIT_BLOCKED)

@@ -50,17 +50,17 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
         print_text(f"no packets were dropped in {counted(query.timeout, 'second')}")
 
 
-def _print_documents(found: Iterator[DroppedPacket]) -> int:
+def _print_documents(drops: Iterator[DroppedPacket]) -> int:
     count = 0
-    for view in found:
+    for view in drops:
         count += 1
         print_record(view)
     return count
 
 
-def _print_lines(found: Iterator[DroppedPacket]) -> int:
+def _print_lines(drops: Iterator[DroppedPacket]) -> int:
     count = 0
-    for view in found:
+    for view in drops:
         count += 1
         print_text(view.sentence)
         bridge = view.bridge + _on_host(view)
@@ -85,15 +85,15 @@ def _format_counters(view: DroppedPacket) -> str:
     return "; ".join(clauses)
 
 
-def _print_rows(found: Iterator[DroppedPacket]) -> int:
+def _print_rows(drops: Iterator[DroppedPacket]) -> int:
     """Show a live table with one row for each kind of dropped packet, and return the number of rows."""
     from rich.live import Live
 
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
     with Live(_build_table(rows), console=console(), auto_refresh=False) as live:
-        for view in found:
+        for view in drops:
             key = view.bridge + view.host, view.entered, view.packet
-            rows.pop(key, None)
+            rows.pop(key, None)  # Move the row to the end, so that the first row is the stalest.
             rows[key] = view
             if len(rows) > MAX_ROWS:
                 del rows[next(iter(rows))]

@@ -35,7 +35,8 @@ def find_source(client: Client, text: str, packet: str) -> AddressSource | None:
         address = ip_address(text)
     except ValueError:
         return None
-    if SOURCE_FIELDS & {word.partition("=")[0].strip() for word in packet.split(",")}:
+    packet_fields = {word.partition("=")[0].strip() for word in packet.split(",")}
+    if SOURCE_FIELDS & packet_fields:
         raise UserError(
             f"both the source {text} and --packet give the source address",
             "name the endpoint as the source, or remove the address from --packet",

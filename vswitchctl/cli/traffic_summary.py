@@ -15,24 +15,30 @@ MAX_ITEMS: Final = 5
 def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
     groups: defaultdict[str, list[TrafficChange]] = defaultdict(list)
     for change in changes:
-        groups[change.networks[1]].append(change)
+        _, destination_network = change.networks
+        groups[destination_network].append(change)
     return list(groups.values())
 
 
 def summary_text(changes: Sequence[TrafficChange]) -> str:
     """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'."""
     kinds = [change.traffic for change in changes]
-    if any(kind.startswith("all traffic") and "except" not in kind and " by " not in kind for kind in kinds):
+    if any(map(_is_all_traffic, kinds)):
         kinds = ["all traffic"]
     sources = []
     for change in changes:
-        network = change.networks[0]
+        network, _ = change.networks
         sources.append(change.source if network == "outside" else f"network {network}")
     return f"up to {_join(kinds, '; ')}: {_join(sources, ', ')} → {_name_destination(changes)}"
 
 
+def _is_all_traffic(kind: str) -> bool:
+    """Return whether a description covers all traffic, without an exception or a particular way."""
+    return kind.startswith("all traffic") and "except" not in kind and " by " not in kind
+
+
 def _name_destination(changes: Sequence[TrafficChange]) -> str:
-    network = changes[0].networks[1]
+    _, network = changes[0].networks
     if network in ("outside", changes[0].to):  # A DNS name stands in place of a network too.
         return _join((change.to for change in changes), ", ")
     return f"network {network}"

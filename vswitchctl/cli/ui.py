@@ -162,7 +162,10 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     listener.listen()  # Listen early, so that the browser's first connection is not refused.
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
-    if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):
+    wayland_display = os.environ.get("WAYLAND_DISPLAY")
+    display = os.environ.get("DISPLAY", wayland_display)
+    is_root = os.geteuid() == 0
+    if open_browser and display and not is_root:
         webbrowser.open(f"{origin}{ONE_TIME_CODE_PATH}{code}")
     # After Ctrl-C, uvicorn's `Server.shutdown` cancels the open requests and logs each one as an error.
     logging.getLogger("uvicorn.error").addFilter(lambda _: not server.should_exit)
@@ -178,24 +181,24 @@ def _local_http_client(transport: httpx.AsyncBaseTransport) -> httpx.AsyncClient
     )
 
 
-def _create_http_client(where: Path | Remote) -> httpx.AsyncClient:
+def _create_http_client(address: Path | Remote) -> httpx.AsyncClient:
     """Create an HTTP client for the daemon. Raise UserError if the URL, token or CA file is invalid."""
     import ssl
 
     import httpx
 
     timeout = httpx.Timeout(CONNECT_TIMEOUT, read=READ_TIMEOUT)
-    if isinstance(where, Path):
+    if isinstance(address, Path):
         transport = httpx.AsyncHTTPTransport(
-            uds=str(where),
+            uds=str(address),
             verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
             limits=httpx.Limits(max_keepalive_connections=0),  # A new connection to a Unix socket is cheap.
         )
         return _local_http_client(transport)
-    headers = {"Authorization": f"Bearer {where.token()}"}
+    headers = {"Authorization": f"Bearer {address.token()}"}
     return httpx.AsyncClient(
-        verify=where.tls(),
-        base_url=where.checked_url(),
+        verify=address.tls(),
+        base_url=address.checked_url(),
         headers=headers,
         timeout=timeout,
         limits=httpx.Limits(keepalive_expiry=IDLE_TIMEOUT),

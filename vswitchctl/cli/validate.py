@@ -30,9 +30,14 @@ def validate(
 
     document = load_file(file)
     costs, flow_errors = _flow_costs(document)
-    broken = () if flow_errors else _assertion_errors(document)
-    findings = (*document.findings, *flow_errors, *broken)
-    valid = not document.errors and not flow_errors and not broken and not (strict and document.warnings)
+    failed_assertions = () if flow_errors else _assertion_errors(document)
+    findings = (*document.findings, *flow_errors, *failed_assertions)
+    valid = (
+        not document.errors
+        and not flow_errors
+        and not failed_assertions
+        and not (strict and document.warnings)
+    )
     notes = () if flow_errors else policy_notes(document)
     if json:
         acls = [{"acl": cost.name, "rules": len(cost.rules), "flows": cost.flows} for cost in costs]

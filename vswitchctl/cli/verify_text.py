@@ -111,7 +111,7 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
         return
     numbers = {column: str(number) for number, column in enumerate(columns, 1)}
     names = [f"{numbers[row]} {row.label}" if row in numbers else row.label for row in rows]
-    own = set(rows)
+    row_set = set(rows)
     print_table(
         (f"tenant {tenant}", *numbers.values()),
         (
@@ -119,7 +119,7 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
             for name, row in zip(names, rows, strict=True)
         ),
     )
-    others = [f"{numbers[column]} {column.label}" for column in columns if column not in own]
+    others = [f"{numbers[column]} {column.label}" for column in columns if column not in row_set]
     if others:
         print_text(f"  endpoints of other tenants: {', '.join(others)}")
 
@@ -144,9 +144,9 @@ def _cell_symbol(
     cells: dict[tuple[int, int], CellView],
     row: Axis,
     column: Axis,
-    wrong: set[tuple[str, str]],
+    failed_pairs: set[tuple[str, str]],
 ) -> str:
-    if any((a, b) in wrong for a in row.ends for b in column.ends):
+    if any((a, b) in failed_pairs for a in row.ends for b in column.ends):
         return DIFFERS
     cell = cells.get((row.group, column.group))
     nodes = {split_end(end).node for end in row.ends | column.ends}
@@ -175,11 +175,16 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
 
 
 def _by_other_ways(view: VerifyView, cell: CellView) -> list[int]:
-    """Return the indexes of the traffic that passes by another way, but not between the primary addresses."""
+    """Return the indexes of the traffic that passes only indirectly.
+
+    Such traffic arrives by another `Way`, although it is blocked between the primary addresses.
+    """
     return [
         index
         for index, kind in enumerate(view.traffic)
-        if kind.way and cell.reaches[index] and not any(cell.reaches[twin] for twin in kind.direct)
+        if kind.way
+        and cell.reaches[index]
+        and not any(cell.reaches[direct_index] for direct_index in kind.direct)
     ]
 
 
@@ -194,7 +199,7 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
         numbers = _relevant_traffic(view, cell)
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
-        others = _by_other_ways(view, cell)
+        indirect = _by_other_ways(view, cell)
         source = _group_label(view.groups[cell.source].members)
         to = _group_label(view.groups[cell.to].members)
         undecided = [number for number, why in enumerate(cell.why) if why == Why.UNDECIDED]
@@ -203,15 +208,16 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
             yield f"{source} → {to}: undecided for {kinds}: {cell.reasons[undecided[0]]}"
         stopped = [number for number in stopped if number not in undecided]
         is_stopped_by_acl = any(cell.why[number] in BY_RULES for number in stopped)
-        if not stopped or not (passing or others or is_stopped_by_acl):
+        if not stopped or not (passing or indirect or is_stopped_by_acl):
             continue
-        yield f"{source} → {to}: {_format_traffic(view.traffic, [*passing, *others]) or 'nothing'}"
+        yield f"{source} → {to}: {_format_traffic(view.traffic, [*passing, *indirect]) or 'nothing'}"
         reasons: dict[str, list[int]] = {}
         for number in stopped:
             line = f" ({cell.sources[number]})" if cell.sources[number] else ""
             reasons.setdefault(f"{cell.reasons[number]}{line}", []).append(number)
-        for reason, numbers in reasons.items():
-            yield f"    not {_format_traffic(view.traffic, numbers)}{' directly' if others else ''}: {reason}"
+        for reason, affected in reasons.items():
+            directly = " directly" if indirect else ""
+            yield f"    not {_format_traffic(view.traffic, affected)}{directly}: {reason}"
 
 
 def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
@@ -281,24 +287,24 @@ def _flow_text(difference: DifferenceView) -> str:
     return f"flow {flow} on bridge {hop.bridge} belongs to {owner}"
 
 
-def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
+def isolation_lines(results: Sequence[IsolationView]) -> Iterator[str]:
     """Yield lines that say whether each tenant is isolated from each other tenant.
 
     If many pairs of tenants are isolated, or are unproven for a common reason, one line summarizes them.
     """
-    isolated = [result for result in found if result.status == "holds"]
-    many = len(isolated) > MAX_LINES
-    unknown = [result for result in found if result.reason]
+    isolated = [result for result in results if result.status == "holds"]
+    many_isolated = len(isolated) > MAX_LINES
+    unknown = [result for result in results if result.reason]
     many_unknown = len(unknown) > MAX_LINES
     if many_unknown:
         yield f"tenant isolation is not proven for {len(unknown)} pairs of tenants: {unknown[0].reason}"
-    for result in found:
-        is_summarized = (many and result.status == "holds") or (many_unknown and result.reason)
+    for result in results:
+        is_summarized = (many_isolated and result.status == "holds") or (many_unknown and result.reason)
         if not is_summarized:
             yield isolation_line(result)
         if result.mirrors and result.status != "declared":
             yield _mirror_line(result)
-    if many:
+    if many_isolated:
         pairs = sum(result.pairs for result in isolated)
         yield (
             f"tenant isolation is proven for {len(isolated)} pairs of tenants; {pairs} pairs of "

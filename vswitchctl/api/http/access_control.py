@@ -82,7 +82,7 @@ class Guard:
         if isinstance(caller, Refusal):
             await caller.response(headers)(scope, receive, send)
             return
-        call = self._find(scope)
+        call = self._find_call(scope)
         refusal = self._check_limits(caller)
         if refusal is None and await self._has_grant(caller, call, scope, headers):
             caller = replace(caller, role=Role.OPERATOR)
@@ -110,7 +110,10 @@ class Guard:
         return self._turns.taken(f"{caller.tenant or token} {caller.host}", waits=is_waiting)
 
     def _origin(self, headers: Headers) -> tuple[Role, str] | None:
-        """Return the user behind another daemon's request. An invented token must not open a new account."""
+        """Return the role and the token ID of the user behind another daemon's request.
+
+        An invalid token is dropped, or a caller could invent tokens to get a fresh rate limit for each.
+        """
         role, _, token = headers.get(ORIGIN_HEADER, "").partition(" ")
         if role not in tuple(Role):
             return None
@@ -158,34 +161,37 @@ class Guard:
         scheme, _, token = authorizations[0].partition(" ")
         return self._tokens.known(token.strip()) if scheme.lower() == "bearer" else None
 
-    def _refuse_unauthenticated(self, peer: Peer, given: bool) -> Refusal:
+    def _refuse_unauthenticated(self, peer: Peer, has_token: bool) -> Refusal:
         """Refuse an unauthenticated client with status 401, or with 429 if it exceeds its rate limit.
 
-        `given` is true if the request contained an invalid token, and false if it contained no token.
+        `has_token` is true if the request contained an invalid token, and false if it contained no token.
         """
         site = site_of(peer.address) if peer.address else ""
-        if not self._warning_limiter.take(site):
+        may_warn = not self._warning_limiter.take(site)
+        if may_warn:
             _log.warning(
                 "refused a request from %s, because the request has no valid token", site or "an unknown peer"
             )
-        seconds = self._rates.take(f"peer {site}")
-        if seconds:
-            return _refuse_too_many_requests(seconds, self._rates)
+        retry_after = self._rates.take(f"peer {site}")
+        if retry_after:
+            return _refuse_too_many_requests(retry_after, self._rates)
         problem = Problem(
             type=URN + "unauthenticated",
             title="unauthenticated",
             status=HTTPStatus.UNAUTHORIZED,
-            detail="the token is unknown, revoked or expired" if given else "the request has no API token",
+            detail="the token is unknown, revoked or expired"
+            if has_token
+            else "the request has no API token",
             remedy=(
                 "ask an admin to create a token with 'vswitchctl token create', then pass the token with "
                 "--token-file FILE"
             ),
         )
         # RFC 6750 section 3 defines the format of the WWW-Authenticate header.
-        challenge = f'{REALM}, error="invalid_token"' if given else REALM
+        challenge = f'{REALM}, error="invalid_token"' if has_token else REALM
         return Refusal(problem, {"WWW-Authenticate": challenge})
 
-    def _find(self, scope: Scope) -> Call | None:
+    def _find_call(self, scope: Scope) -> Call | None:
         if self._calls is None:
             self._calls = calls_of(self._api)
         return self._calls.find(scope["method"], scope["path"])
@@ -198,10 +204,10 @@ class Guard:
         """
         if not caller.account:
             return None
-        seconds = self._rates.take(caller.account)
-        if not seconds and not self._concurrent.free(caller.account):
-            seconds = 1.0
-        return _refuse_too_many_requests(seconds, self._rates) if seconds else None
+        retry_after = self._rates.take(caller.account)
+        if not retry_after and not self._concurrent.free(caller.account):
+            retry_after = 1.0
+        return _refuse_too_many_requests(retry_after, self._rates) if retry_after else None
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:

@@ -97,6 +97,7 @@ class Condition:
         if current in candidates:
             return current
         if len(candidates) == 1:
+            # The write itself rejects this outdated version.
             return candidates[0]
         required = self._if_match[:80]
         raise Outdated(
@@ -109,23 +110,23 @@ class Condition:
             ),
         )
 
-    def _check_if_none_match(self, topology: str, now: int) -> int:
+    def _check_if_none_match(self, topology: str, current: int) -> int:
         """Check the If-None-Match header, and return the topology's current version number.
 
         Raise Outdated if the header lists that version (RFC 9110 section 13.1.2).
         """
-        if str(now) in (text for _, text in _parse_etags(self._if_none_match or "")):
+        if str(current) in (text for _, text in _parse_etags(self._if_none_match or "")):
             raise Outdated(
                 (
                     "the request is refused, because its If-None-Match header matches the current "
-                    f"generation ({now}) of topology '{topology}'"
+                    f"generation ({current}) of topology '{topology}'"
                 ),
                 (
                     "omit the If-None-Match header, or send the generation that you last read in an "
                     "If-Match header"
                 ),
             )
-        return now
+        return current
 
 
 def _parse_etags(header: str) -> list[tuple[str | None, str]]:

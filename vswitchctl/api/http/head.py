@@ -18,17 +18,18 @@ class HeadAsGet:
         if scope["type"] != "http" or scope["method"] != "HEAD":
             await self._app(scope, receive, send)
             return
-        answered = False
+        headers_sent = False
 
-        async def headers_alone(message: Message) -> None:
-            nonlocal answered
-            if not answered:
+        async def send_headers_only(message: Message) -> None:
+            nonlocal headers_sent
+            if not headers_sent:
                 await send(message)
             if message["type"] == "http.response.start":
-                answered = True
+                headers_sent = True
                 await send({"type": "http.response.body", "body": b""})
 
-        async def hung_up() -> Message:
-            return {"type": "http.disconnect"} if answered else await receive()
+        async def receive_until_headers_sent() -> Message:
+            # A simulated disconnect ends a route that would otherwise stream forever.
+            return {"type": "http.disconnect"} if headers_sent else await receive()
 
-        await self._app({**scope, "method": "GET"}, hung_up, headers_alone)
+        await self._app({**scope, "method": "GET"}, receive_until_headers_sent, send_headers_only)

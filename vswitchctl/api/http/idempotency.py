@@ -99,7 +99,7 @@ class IdempotencyKeys:
     def __init__(self, app: ASGIApp, kept: int = MAX_CACHED_KEYS, seconds: float = KEY_LIFETIME) -> None:
         self._app = app
         self._max_keys = kept
-        self._seconds = seconds
+        self._lifetime = seconds
         self._records: OrderedDict[tuple[bytes, str], _Record] = OrderedDict()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -131,10 +131,11 @@ class IdempotencyKeys:
     async def _execute_once(
         self, key: tuple[bytes, str], digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
-        while (record := self._known(key)) is not None:
+        while (record := self._find_record(key)) is not None:
             if record.request != digest:
+                _, header_value = key
                 detail = (
-                    f"the value '{key[1]}' of the {IDEMPOTENCY_HEADER} "
+                    f"the value '{header_value}' of the {IDEMPOTENCY_HEADER} "
                     "header was already used for a different request"
                 )
                 await _refusal(detail, HTTPStatus.UNPROCESSABLE_ENTITY)(scope, receive, send)
@@ -145,8 +146,9 @@ class IdempotencyKeys:
                 return
         await self._execute_and_cache(key, digest, body, scope, receive, send)
 
-    def _known(self, key: tuple[bytes, str]) -> _Record | None:
-        oldest = monotonic() - self._seconds
+    def _find_record(self, key: tuple[bytes, str]) -> _Record | None:
+        """Drop the expired records, and return the record of `key` if there is one."""
+        oldest = monotonic() - self._lifetime
         while self._records and next(iter(self._records.values())).since < oldest:
             self._records.popitem(last=False)
         return self._records.get(key)
@@ -160,11 +162,11 @@ class IdempotencyKeys:
             self._records.popitem(last=False)
         sent = _CachedReply()
 
-        def begun(operation: OperationView) -> None:
+        def cache_operation(operation: OperationView) -> None:
             if not record.answer.done():
                 record.answer.set_result(_CachedReply(operation.id))
 
-        async def noting(message: Message) -> None:
+        async def send_and_record(message: Message) -> None:
             if message["type"] == "http.response.start":
                 sent.status = message["status"]
                 sent.headers = list(message.get("headers", ()))
@@ -173,7 +175,11 @@ class IdempotencyKeys:
             await send(message)
 
         try:
-            await self._app({**scope, OPERATION_CALLBACK_KEY: begun}, replay_body(body, receive), noting)
+            await self._app(
+                {**scope, OPERATION_CALLBACK_KEY: cache_operation},
+                replay_body(body, receive),
+                send_and_record,
+            )
         finally:
             if not record.answer.done():
                 cacheable = (
@@ -190,12 +196,12 @@ def replay_body(body: bytes, receive: Receive) -> Receive:
     """Return an ASGI `receive` function that replays a request body that has already been read."""
     pending = [body]
 
-    async def again() -> Message:
+    async def receive_replayed() -> Message:
         if pending:
             return {"type": "http.request", "body": pending.pop(), "more_body": False}
         return await receive()
 
-    return again
+    return receive_replayed
 
 
 def _hash_request(scope: Scope, headers: Headers, body: bytes) -> bytes:
@@ -209,12 +215,12 @@ def _hash_request(scope: Scope, headers: Headers, body: bytes) -> bytes:
     return hashlib.blake2b("\0".join(parts).encode() + b"\0" + body, digest_size=32).digest()
 
 
-async def _replay_reply(known: _CachedReply, scope: Scope, receive: Receive, send: Send) -> None:
+async def _replay_reply(cached: _CachedReply, scope: Scope, receive: Receive, send: Send) -> None:
     replayed: dict[str, Any] = {"Idempotent-Replayed": "true"}
-    response = await _reply_with_operation(known.operation, scope) if known.operation is not None else None
+    response = await _reply_with_operation(cached.operation, scope) if cached.operation is not None else None
     if response is None:
-        response = Response(known.body, known.status)
-        response.raw_headers = list(known.headers)
+        response = Response(cached.body, cached.status)
+        response.raw_headers = list(cached.headers)
     response.headers.update(replayed)
     await response(scope, receive, send)
 
@@ -236,11 +242,11 @@ async def _reply_with_operation(operation_id: str, scope: Scope) -> Response:
             "daemon no longer has a record of that operation"
         )
         return _refusal(detail, HTTPStatus.CONFLICT, error.remedy)
-    write = Write(request, host, waiting, Condition(None, None), _seconds(request))
+    write = Write(request, host, waiting, Condition(None, None), _parse_wait(request))
     return await write.answer(lambda: operation)
 
 
-def _seconds(request: Request) -> float | None:
+def _parse_wait(request: Request) -> float | None:
     """Return the `wait` parameter of a retried request, or None if it is missing or invalid.
 
     FastAPI validated only the original request, and the retry may have a different value.

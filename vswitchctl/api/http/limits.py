@@ -74,14 +74,14 @@ class ApiLimits:
 
 def limits_of(settings: Settings) -> ApiLimits:
     return ApiLimits(
-        settings.api_head_seconds,
-        settings.api_body_seconds,
-        settings.api_write_seconds,
-        settings.api_connections,
-        settings.api_connections_per_peer,
-        settings.api_rate,
-        settings.api_burst,
-        settings.api_concurrent,
+        head=settings.api_head_seconds,
+        body=settings.api_body_seconds,
+        write=settings.api_write_seconds,
+        connections=settings.api_connections,
+        connections_per_peer=settings.api_connections_per_peer,
+        rate=settings.api_rate,
+        burst=settings.api_burst,
+        concurrent=settings.api_concurrent,
     )
 
 
@@ -90,9 +90,9 @@ def site_of(address: str) -> str:
     client_ip = ip_address(address.partition("%")[0])
     if not isinstance(client_ip, IPv6Address):
         return str(client_ip)
-    return str(
-        client_ip.ipv4_mapped or IPv6Address(int(client_ip) >> CLIENT_PREFIX_LENGTH << CLIENT_PREFIX_LENGTH)
-    )
+    host_bits = client_ip.max_prefixlen - CLIENT_PREFIX_LENGTH
+    prefix = (int(client_ip) >> host_bits) << host_bits
+    return str(client_ip.ipv4_mapped or IPv6Address(prefix))
 
 
 class Buckets:
@@ -105,6 +105,7 @@ class Buckets:
         self.rate = rate
         self.burst = burst
         self._clock = clock
+        # Each bucket is stored as its number of tokens and the time of its last update.
         self._known: OrderedDict[str, tuple[float, float]] = OrderedDict()
 
     def take(self, key: str) -> float:
@@ -116,7 +117,8 @@ class Buckets:
         tokens, updated_at = self._known.pop(key, (float(self.burst), now))
         tokens = min(float(self.burst), tokens + (now - updated_at) * self.rate)
         allowed = tokens >= 1
-        tokens -= 1 if allowed else 0
+        if allowed:
+            tokens -= 1
         self._known[key] = tokens, now
         if len(self._known) > MAX_BUCKETS:
             self._known.popitem(last=False)
@@ -138,11 +140,11 @@ class Slots:
     """
 
     def __init__(self, each: int) -> None:
-        self._each = each
+        self._limit_per_key = each
         self._held: Counter[str] = Counter()
 
     def free(self, key: str) -> bool:
-        return self._held[key] < self._each
+        return self._held[key] < self._limit_per_key
 
     @contextmanager
     def held(self, key: str) -> Iterator[None]:

@@ -36,6 +36,9 @@ REVOCATION_INTERVAL = 2.0
 KEEPALIVE_IDLE_SECONDS = 30
 """The number of idle seconds before the first TCP keepalive probe. See tcp(7)."""
 
+_ALL_CLIENTS = ""
+"""The key under which the connections of all clients are counted together."""
+
 _log = logging.getLogger(__name__)
 
 
@@ -61,7 +64,7 @@ class Door:
         self._listener = listener
         self._limits = limits
         self._total_slots = Slots(limits.connections)
-        self._each = Slots(limits.connections_per_peer)
+        self._client_slots = Slots(limits.connections_per_peer)
         self._tasks: set[asyncio.Task[None]] = set()
         self._accepting: asyncio.Task[None] | None = None
         self._last_warning_at = -WARNING_INTERVAL
@@ -103,36 +106,36 @@ class Door:
             return
         site = site_of(peer.address) if peer.address else ""
         # The per-client connection limit does not apply to local processes on the Unix socket.
-        if not self._total_slots.free("") or (site and not self._each.free(site)):
+        if not self._total_slots.free(_ALL_CLIENTS) or (site and not self._client_slots.free(site)):
             connection.close()
             self._log_warning(f"closed a connection from client {peer}: too many connections are open")
             return
-        with self._total_slots.held(""), self._each.held(site):
+        with self._total_slots.held(_ALL_CLIENTS), self._client_slots.held(site):
             await self._run_connection(connection, peer)
 
     async def _run_connection(self, connection: socket.socket, peer: Peer) -> None:
         loop = asyncio.get_running_loop()
         ended = asyncio.Event()
 
-        def made() -> BoundedProtocol:
+        def create_protocol() -> BoundedProtocol:
             protocol = self._listener.protocol(peer)
             protocol.on_end = ended.set
             return protocol
 
-        seconds = None
+        tls_timeout = None
         tls = None
         if self._listener.tls is not None:
-            seconds = self._limits.head
+            tls_timeout = self._limits.head
             tls = Telling(self._listener.tls(), connection)
         # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
         context: Any = tls
         try:
             transport, _ = await loop.connect_accepted_socket(
-                made,
+                create_protocol,
                 connection,
                 ssl=context,
-                ssl_handshake_timeout=seconds,
-                ssl_shutdown_timeout=seconds,
+                ssl_handshake_timeout=tls_timeout,
+                ssl_shutdown_timeout=tls_timeout,
             )
         except OSError as error:
             # The TLS handshake failed or timed out, or the client disconnected.
@@ -142,6 +145,7 @@ class Door:
                 self._log_warning(f"refused a connection from client {peer}: {certificate_error}")
             _log.debug("cannot establish a connection with client %s: %s", peer, error)
             return
+        # While the connection is open, keep checking that the CA of the client is still trusted.
         certificate = transport.get_extra_info("peercert")
         while certificate and not ended.is_set():
             with contextlib.suppress(TimeoutError):

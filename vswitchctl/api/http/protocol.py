@@ -28,6 +28,9 @@ _log = logging.getLogger(__name__)
 class Step(Enum):
     """The phase of an HTTP connection, which determines its timeout.
 
+    HEAD and BODY wait for that part of a request, READER waits for the client to read, and END waits for the
+    connection to close.
+
     WORK has no timeout. It covers running requests, and idle connections that uvicorn itself closes.
     """
 
@@ -124,6 +127,7 @@ class BoundedProtocol(H11Protocol):
             return Step.READER
         if self.conn.their_state is h11.SEND_BODY:
             return Step.BODY
+        # `cycle` is None before the first request, and `trailing_data[0]` holds the unparsed bytes.
         is_new_request = self.cycle is None or self.conn.trailing_data[0]
         return Step.HEAD if is_new_request and self.conn.their_state is h11.IDLE else Step.WORK
 

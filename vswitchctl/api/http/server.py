@@ -44,17 +44,17 @@ class CutShort:
         self._app = app
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        begun = False
+        reply_started = False
 
         async def sending(message: Any) -> None:
-            nonlocal begun
-            begun = True
+            nonlocal reply_started
+            reply_started = True
             await send(message)
 
         try:
             await self._app(scope, receive, sending)
         except asyncio.CancelledError:
-            if begun:
+            if reply_started:
                 raise
             error = RetryableError(
                 "the daemon is stopping or restarting", "try again when the daemon is running"
@@ -89,8 +89,8 @@ class _Uvicorn(uvicorn.Server):
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         await super().startup(sockets=[])
         self._doors = [Door(self._listener(*listener), self._limits) for listener in self.listeners]
-        for acceptor in self._doors:
-            acceptor.open()
+        for door in self._doors:
+            door.open()
         self._ready()
 
     def _listener(self, listening: socket.socket, tls: TlsContext | None) -> Listener:
@@ -106,8 +106,8 @@ class _Uvicorn(uvicorn.Server):
         return Listener(listening, protocol, unix_peer if tls is None else tcp_peer, tls)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        for acceptor in self._doors:
-            await acceptor.close()
+        for door in self._doors:
+            await door.close()
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager
@@ -200,7 +200,7 @@ class ApiServer:
 def _bind_tcp(tcp: Tcp, bound: ExitStack) -> Iterator[tuple[socket.socket, TlsContext]]:
     context = tcp.files.fresh()
     for address in tcp.addresses:
-        context()
+        context()  # Load the TLS files now, so that an invalid file is reported before the bind.
         yield bound.enter_context(bind_tcp(address, tcp.files.setting)), context
 
 

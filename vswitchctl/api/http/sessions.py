@@ -48,7 +48,7 @@ class Sessions:
     def rechecking(self, send: Send, caller: Caller, peer: Peer) -> Send:
         """Return a `send` that checks the token again before each piece of a streamed reply.
 
-        The timer of an expiry does not notice that the system's clock was set forward.
+        The expiry timer alone is not enough, because it fires late if the system clock is set forward.
         """
 
         async def checked(message: Message) -> None:
@@ -65,5 +65,5 @@ class Sessions:
     def _abort_invalid_sessions(self) -> None:
         for token in [token for token in self._open if not self._tokens.valid(token)]:
             for peer in self._open[token]:
-                # Each connection gets its own callback, so that a failure cannot spare the others.
+                # Use separate callbacks, so that the other connections close even if one abort fails.
                 self._loop.call_soon(peer.abort)

@@ -125,7 +125,7 @@ class Telling:
         ssl_object = self._context.wrap_bio(incoming, outgoing, **named)
         handshake = ssl_object.do_handshake
 
-        def telling() -> None:
+        def handshake_with_alert() -> None:
             try:
                 handshake()
             except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -134,7 +134,7 @@ class Telling:
                 self._connection.send(outgoing.read())
                 raise
 
-        ssl_object.do_handshake = telling  # type: ignore[method-assign]
+        ssl_object.do_handshake = handshake_with_alert  # type: ignore[method-assign]
         return ssl_object
 
 
@@ -188,7 +188,8 @@ def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.Addres
     try:
         ip = ip_address(address.removeprefix("[").removesuffix("]"))
         number = int(port)
-        if not 0 <= number <= 65535 or (ip.version == 6) != address.startswith("["):
+        has_correct_brackets = address.startswith("[") == (ip.version == 6)
+        if not 0 <= number <= 65535 or not has_correct_brackets:
             raise ValueError
     except ValueError as error:
         raise UserError(

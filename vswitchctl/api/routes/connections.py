@@ -61,7 +61,16 @@ async def _query(
         ),
     ] = None,
 ) -> ConnectionQuery:
-    return ConnectionQuery(topology, tenant, network, interface, protocol, address, port, state)
+    return ConnectionQuery(
+        topology=topology,
+        tenant=tenant,
+        network=network,
+        interface=interface,
+        protocol=protocol,
+        address=address,
+        port=port,
+        state=state,
+    )
 
 
 QueryDep = Annotated[ConnectionQuery, Depends(_query)]

@@ -53,6 +53,7 @@ async def _kinds(
     words = ",".join(kind or ()).split(",")
     kinds = frozenset(word.strip() for word in words if word.strip())
     valid_kinds = sorted({*SUBJECTS, *(event_kind.value for event_kind in EventKind)})
+    # Report the first unknown kind, if there is one.
     for name in kinds - set(valid_kinds):
         raise UserError(
             f"unknown event kind '{name}'", suggest_name(name, valid_kinds, "the event kinds are:")
@@ -191,11 +192,11 @@ async def events(
     return StreamingResponse((f"{line}\n" for line in lines), media_type="application/x-ndjson")
 
 
-def _read_stored_batches(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBatch]:
-    batch = journal.after(start, chosen)
+def _read_stored_batches(journal: Journal, event_filter: EventFilter, start: int) -> Iterator[EventBatch]:
+    batch = journal.after(start, event_filter)
     yield batch
     while batch.more:
-        batch = journal.after(batch.last, chosen, reported=batch.told)
+        batch = journal.after(batch.last, event_filter, reported=batch.told)
         yield batch
 
 
@@ -209,7 +210,7 @@ class _EventNotifier:
         self._loop = asyncio.get_running_loop()
         self._wake_pending = False
         self._next = asyncio.Event()
-        self._end = journal.follow(self._wake)
+        self._unsubscribe = journal.follow(self._wake)
 
     @property
     def next(self) -> asyncio.Event:
@@ -220,7 +221,7 @@ class _EventNotifier:
         return self._next
 
     def end(self) -> None:
-        self._end()
+        self._unsubscribe()
 
     def _wake(self) -> None:
         """Notify the open HTTP event streams of a new event. Any thread may call this method."""
@@ -245,26 +246,28 @@ class Bells:
 
     def __init__(self) -> None:
         self._notifier: _EventNotifier | None = None
-        self._users = 0
+        self._stream_count = 0
 
     @contextlib.contextmanager
     def bell(self, journal: Journal) -> Iterator[_EventNotifier]:
         if self._notifier is None:
             self._notifier = _EventNotifier(journal)
-        self._users += 1
-        bell = self._notifier
+        self._stream_count += 1
+        notifier = self._notifier
         journal.joined(1)
         try:
-            yield bell
+            yield notifier
         finally:
-            self._users -= 1
+            self._stream_count -= 1
             journal.joined(-1)
-            if not self._users:
-                bell.end()
+            if not self._stream_count:
+                notifier.end()
                 self._notifier = None
 
 
-async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bells) -> AsyncIterator[str]:
+async def _stream(
+    journal: Journal, event_filter: EventFilter, start: int, bells: Bells
+) -> AsyncIterator[str]:
     """Yield server-sent events (html.spec.whatwg.org, section 9.2) until the client disconnects.
 
     Events are read and sent one batch at a time, so that a slow client cannot fill the daemon's memory.
@@ -274,16 +277,16 @@ async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bell
         batch = EventBatch((), start)
         while True:
             wakeup = notifier.next
-            batch = journal.after(batch.last, chosen, reported=batch.told)
+            batch = journal.after(batch.last, event_filter, reported=batch.told)
             if batch.events:
                 yield "".join(_format_sse_message(journal, event) for event in batch.events)
             elif not batch.more and not await _wait_for_event(wakeup, HEARTBEAT_INTERVAL):
                 yield ": alive\n\n"
 
 
-async def _wait_for_event(coming: asyncio.Event, seconds: float) -> bool:
+async def _wait_for_event(wakeup: asyncio.Event, seconds: float) -> bool:
     try:
-        await asyncio.wait_for(coming.wait(), seconds)
+        await asyncio.wait_for(wakeup.wait(), seconds)
     except TimeoutError:
         return False
     return True

@@ -192,10 +192,24 @@ async def _query(
     ] = None,
 ) -> FlowParameters:
     query = FlowQuery(
-        bridge, table, topology, tenant, network, port, entity, acl, rule, cookie,
-        tuple(match or ()), packet, source, sort or "table", limit, window,
+        bridge=bridge,
+        table=table,
+        topology=topology,
+        tenant=tenant,
+        network=network,
+        port=port,
+        entity=entity,
+        acl=acl,
+        rule=rule,
+        cookie=cookie,
+        match=tuple(match or ()),
+        packet=packet,
+        source=source,
+        sort=sort or "table",
+        limit=limit,
+        window=window,
         has=tuple(map(_field_name, has or ())),
-    )  # fmt: skip
+    )
     return query, sort, None if cursor is None else place_of(cursor, sort)
 
 
@@ -257,20 +271,20 @@ async def flows(
         format = "ndjson" if wants_lines(request) else "json"
     if sort is None and format == "ndjson" and query.limit is None and after is None:
         query = replace(query, sort="none")
-    chosen = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
+    reply_fields = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
     if structured:
-        chosen |= STRUCTURED_FIELDS
-    own = (tenant or host.flows).flows
+        reply_fields |= STRUCTURED_FIELDS
+    read_local = (tenant or host.flows).flows
 
     def answer() -> Response:
-        result = flows_of_hosts(request, own, query, after)
+        result = flows_of_hosts(request, read_local, query, after)
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
         if result.cursor is not None:
             headers |= next_link(request, result.cursor)
         views = result.views
         if query.has:  # A host that runs 0.9.0 ignores this filter.
             views = (view for view in views if match_fields(view.match).keys() >= set(query.has))
-        lines = map(ofctl_line, views) if format == "ofctl" else _serialize_flows(views, chosen)
+        lines = map(ofctl_line, views) if format == "ofctl" else _serialize_flows(views, reply_fields)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)
 
@@ -312,10 +326,10 @@ def _parse_fields(fields: str) -> set[str]:
     return set(wanted)
 
 
-def _serialize_flows(views: Iterable[FlowView], chosen: set[str]) -> Iterator[str]:
-    if chosen & STRUCTURED_FIELDS:
+def _serialize_flows(views: Iterable[FlowView], reply_fields: set[str]) -> Iterator[str]:
+    if reply_fields & STRUCTURED_FIELDS:
         views = map(FlowView.structured, releasing_gil(views))
-    return (view.model_dump_json(include=chosen) for view in views)
+    return (view.model_dump_json(include=reply_fields) for view in views)
 
 
 def ofctl_line(view: FlowView) -> str:

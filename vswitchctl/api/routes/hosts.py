@@ -48,13 +48,13 @@ def _query_other_hosts(
 
 def read_others(known: StoredHosts, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
     """Return the state of each remote host. If a host does not reply, use its last known state."""
-    parts = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
+    results = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
     views: list[HostView] = []
-    for host, part in parts.items():
-        if isinstance(part, VswitchctlError):
-            views.append(_last_known_state(known[host], part))
+    for host, result in results.items():
+        if isinstance(result, VswitchctlError):
+            views.append(_last_known_state(known[host], result))
         else:
-            views += part
+            views += result
     return tuple(views)
 
 
@@ -144,9 +144,11 @@ def hosts(
     topology names but that have never connected.
     """
     labels = host.inventory.host_labels(everywhere=everywhere)
-    own = own_views(host, known)
-    awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
-    views = _mark_split_brain((*own, *others, *awaited))
+    local_views = own_views(host, known)
+    never_connected = (
+        _never_connected_hosts(host, {*known, *(view.name for view in local_views)}) if everywhere else ()
+    )
+    views = _mark_split_brain((*local_views, *others, *never_connected))
     maintenance = host.maintenance.hosts()
     return tuple(
         view.model_copy(update={"labels": labels.get(view.name, {}), "maintenance": view.name in maintenance})

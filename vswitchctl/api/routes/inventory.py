@@ -131,7 +131,9 @@ def macs(
     kind: Annotated[MacKind | None, Query()] = None,
 ) -> tuple[MacView, ...]:
     """List the declared and the learned MAC addresses in the forwarding database (FDB) of the switches."""
-    return host.mac_table.macs(MacQuery(topology, tenant, network, bridge, mac, kind))
+    return host.mac_table.macs(
+        MacQuery(topology=topology, tenant=tenant, network=network, bridge=bridge, mac=mac, kind=kind)
+    )
 
 
 @router.get("/meters", tags=["meters"])

@@ -97,6 +97,7 @@ async def wait_for_end(
     view = operation
     if view.state is OperationState.RUNNING and seconds > 0:
         await _wait_for_local_end(host.operations, view.id, seconds)
+        # If no other host takes part, there is nothing more to wait for.
         if host.operations.is_here_alone(view.id):
             return host.operations.get(view.id)
         if time.monotonic() >= deadline:
@@ -143,7 +144,7 @@ def _block_until_end(host: Host, seen: OperationView, timeout: float) -> Operati
 
 
 async def _wait_for_change(
-    host: Host, waiting: CapacityLimiter, seen: OperationView, left: float
+    host: Host, waiting: CapacityLimiter, seen: OperationView, remaining: float
 ) -> OperationView:
-    timeout = min(left, HEARTBEAT_INTERVAL)
+    timeout = min(remaining, HEARTBEAT_INTERVAL)
     return await in_thread(waiting, lambda: host.operations.wait(seen.id, seen, timeout))

@@ -36,7 +36,7 @@ def _add_route(section: str, noun: str, model: Any) -> None:
 
     The reply omits fields that have their default value.
     """
-    text = TypeAdapter(model).dump_json
+    dump_json = TypeAdapter(model).dump_json
 
     @access(tenants=True)
     def entry(
@@ -47,7 +47,9 @@ def _add_route(section: str, noun: str, model: Any) -> None:
         if name not in entries:
             remedy = suggest_name(name, entries, f"the {'profiles' if section == 'qos' else section} are")
             raise NotFound(f"topology '{topology}' has no {noun} named '{name}'", remedy)
-        return represented(request, stored.generation, text(entries[name], exclude_defaults=True).decode())
+        return represented(
+            request, stored.generation, dump_json(entries[name], exclude_defaults=True).decode()
+        )
 
     router.get(
         f"/topologies/{{topology}}/{section}/{{name}}",

@@ -77,7 +77,7 @@ def _parse_filter(body: Any) -> StatsFilter:
         return StatsFilter.model_validate({} if body is None else body)
     except ValidationError as error:
         first = error.errors()[0]
-        place = "".join(f" at '{name}'" for name in first["loc"][:1])
+        place = f" at '{first['loc'][0]}'" if first["loc"] else ""
         raise UserError(
             f"the filter is invalid{place}: {first['msg']}",
             f"send a JSON object with some of these keys: {', '.join(StatsFilter.model_fields)}",
@@ -95,11 +95,14 @@ def _parse_number(text: str, bits: int) -> int:
 
 
 def _answer(host: Host, kind: str, path: str, wanted: StatsFilter) -> Response:
-    first, *rest = path.rstrip("/").split("/")
-    dpid = _parse_number(first, 64)
-    numbers = [_NAMED_NUMBERS[text] if text in _NAMED_NUMBERS else _parse_number(text, 32) for text in rest]
+    dpid_text, *number_texts = path.rstrip("/").split("/")
+    dpid = _parse_number(dpid_text, 64)
+    numbers = [
+        _NAMED_NUMBERS[text] if text in _NAMED_NUMBERS else _parse_number(text, 32) for text in number_texts
+    ]
     result = host.switch_stats.ryu_stats(dpid, kind, numbers, wanted)
     if not isinstance(result, Iterator):
         return JSONResponse({str(dpid): result})
+    # Stream the same shape, {"DPID": [...]}, without building the whole list first.
     pieces = chain([f'{{"{dpid}":'], array(map(json.dumps, releasing_gil(result))), ["}"])
     return StreamingResponse(chunks(pieces), media_type="application/json")

@@ -105,7 +105,8 @@ def plan(
     view = planned(request, hosts, own=plan_locally, body=document, change=change)
     if not caller_of(request).host:
         view = with_token_warnings(view, tokens, stored, document.topology.tenants)
-    # An exact document restores a generation on purpose, and another host needs only the changes of this one.
+    # Say which later changes the document would undo. Skip this for an exact document, which restores an
+    # earlier generation on purpose, and for another daemon, which needs only this host's changes.
     if not (document.exact or caller_of(request).host):
         view = host.files.with_undone(view, document.topology, is_yaml=hasattr(request.state, "file"))
     return with_findings(view, request, document.topology)
@@ -168,7 +169,7 @@ async def apply(
             )
         expected = write.expected(name)
         asked = document_request(write.host, document)
-        file = getattr(request.state, "file", None)
+        file = getattr(request.state, "file", None)  # The name and the content of a YAML body.
         text = None if file is None else write.host.files.encrypt(name, *file)
         if edited and text is not None:
             text = text.indirect()

@@ -184,6 +184,7 @@ def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batche
     with ThreadPoolExecutor(len(names)) as threads:
         outcomes = threads.map(lambda name: outcome(partial(start, name)), names)
         started = dict(zip(names, outcomes, strict=True))
+    # Fail if a host of the requested endpoints cannot be watched. Other hosts are only reported as missing.
     for name in hosts_of_endpoints(host.store.read(), query):
         error = started.get(name)
         if isinstance(error, VswitchctlError) and not isinstance(error, NotFound):
@@ -198,7 +199,7 @@ def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batche
 async def _stream_drops(
     batches: Iterator[tuple[DroppedPacket, ...]], waiting: CapacityLimiter
 ) -> AsyncIterator[str]:
-    sent = time.monotonic()
+    last_sent_at = time.monotonic()
     while True:
         try:
             batch = await in_thread(waiting, lambda: next(batches, None))
@@ -207,6 +208,6 @@ async def _stream_drops(
             return
         if batch is None:
             return
-        if batch or time.monotonic() - sent >= HEARTBEAT_INTERVAL:
-            sent = time.monotonic()
+        if batch or time.monotonic() - last_sent_at >= HEARTBEAT_INTERVAL:
+            last_sent_at = time.monotonic()
             yield "".join(view.model_dump_json() + "\n" for view in batch) or "\n"

@@ -67,6 +67,7 @@ def _list_all_classes(topology: Topology) -> tuple[Traffic, ...]:
     Without the additional class, ACLs that deny only TCP and ICMP would appear to block all traffic.
     """
     classes = list_traffic_classes(topology)
+    # Version 0 marks the traffic that is not IP.
     versions = sorted({traffic.version for traffic in classes} - {0})
     others = (Traffic("other protocols", version, EXPERIMENTAL_PROTOCOL) for version in versions)
     return with_other_ways((*classes, *others), topology)

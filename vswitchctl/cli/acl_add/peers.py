@@ -51,20 +51,21 @@ def find_peer(client: Client, topology: Topology, text: str) -> dict[str, object
 
 
 def _find_by_name(client: Client, topology: Topology, kind: str, name: str) -> dict[str, object]:
-    known = [peer for peer in _list_peers(client, topology) if kind in ("", peer.kind)]
-    named = [peer for peer in known if name in (peer.short_name, peer.full_name)]
+    candidates = [peer for peer in _list_peers(client, topology) if kind in ("", peer.kind)]
+    named = [peer for peer in candidates if name in (peer.short_name, peer.full_name)]
     matches = sorted({(peer.kind, peer.full_name) for peer in named})
     if not matches and not kind and name == "outside":  # An object with this name takes precedence.
         return {"outside": True}
     if not matches:
         raise NotFound(
             f"topology '{topology.name}' has no {kind or 'network, group, port group or endpoint'} '{name}'",
-            suggest_name(name, sorted({peer.short_name for peer in known}), "choose from")
+            suggest_name(name, sorted({peer.short_name for peer in candidates}), "choose from")
             or "give an IP address or a subnet",
         )
     if len(matches) > 1:
         choices = " or ".join(f"{found_kind}={value}" for found_kind, value in matches)
         raise UserError(f"the name '{name}' is ambiguous", f"write {choices}")
+    # The only match is a pair of kind and name, which gives a peer such as {"group": "web"}.
     return dict(matches)
 
 

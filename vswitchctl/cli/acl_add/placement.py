@@ -34,8 +34,11 @@ def insert_rule(
         raise UserError(f"ACL {acl} has no position {number}", f"use a position from 1 to {len(rules) + 1}")
     source = stored.sources.get(Section.ACLS.id(acl), "")
     # A rule without a line of its own is shown with the line of its ACL.
-    places = [stored.sources.get(Section.ACLS.part(acl, old + 1)) or source for old in range(len(rules))]
+    places = [
+        stored.sources.get(Section.ACLS.part(acl, old_index + 1)) or source for old_index in range(len(rules))
+    ]
     places.insert(index, source)
+    # The change needs a line number for every rule, or none at all.
     lines = [split_source(place).line for place in places]
     known_lines = tuple(map(int, lines)) if all(map(str.isdecimal, lines)) else ()
     change = PolicyChange("acls", acl, (*rules[:index], rule, *rules[index:]), source, known_lines)

@@ -290,6 +290,7 @@ class Client(Transport):
                             event_headers = {"Last-Event-ID": line.removeprefix("id: ")}
                         elif line.startswith("data: "):
                             yield self._parse(line.removeprefix("data: "), EventView)
+                            # Resume after this event only now that it has been delivered.
                             resume_headers = event_headers
                 raise self._disconnect_error()
             except RetryableError as error:
@@ -401,7 +402,10 @@ class Client(Transport):
             raise self._disconnect_error()
 
     def _check_release(self, request: MigrationWay) -> None:
-        """Check the daemon that receives a migration request. That daemon checks the source host."""
+        """Raise an error if the connected daemon is too old for the options of a migration request.
+
+        That daemon in turn checks the release of the source host.
+        """
         from vswitchctl.model.views.inventory import HostView
 
         if not request.new_options():
@@ -425,10 +429,10 @@ class Client(Transport):
             ) from error
 
 
-def _unknown_topology_remedy(name: str, known: list[str], listing: str) -> str:
+def _unknown_topology_remedy(name: str, names: list[str], list_command: str) -> str:
     """Return a hint for the "unknown topology" error, such as a similar name that does exist."""
     from vswitchctl.topology.similar_names import suggest_name
 
-    return suggest_name(name, known, "choose from") or (
-        f"to list the topologies, run: {listing}" if known else "apply a topology first"
+    return suggest_name(name, names, "choose from") or (
+        f"to list the topologies, run: {list_command}" if names else "apply a topology first"
     )

@@ -50,6 +50,7 @@ def plan_file(
         try:
             plan = client.plan(yaml_file, flows=flows, impact=impact)
         except (Unreachable, UserError) as error:
+            # Only these exact classes mean "unreachable" or "too old". A subclass is a real refusal.
             if type(error) not in (Unreachable, UserError):
                 raise
         else:

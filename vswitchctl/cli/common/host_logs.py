@@ -32,6 +32,7 @@ from vswitchctl.model.views.tokens import CallerView
 from vswitchctl.runtime.time_scale import scaled
 
 CONNECTED_HOST: Final = "."
+"""The API's alias for the host whose daemon receives the request."""
 
 MAX_CONCURRENT_READS: Final = 8
 MAX_WAITING_ENTRIES: Final = 1000
@@ -111,6 +112,7 @@ class HostLogs(Generic[Entry]):
         Thread(target=run, daemon=True).start()
 
     def _follow_host(self, stream: Callable[[Client, Reconnect], Iterable[Entry]], host: str) -> None:
+        # The stream repeats the stored entries, which `follow` has already yielded.
         printed = {_identity(entry) for entry in self._stored.pop(host, ())}
         reconnect = Reconnect(f"host {host}") if self.label(host) else Reconnect()
         reconnect.reached()
@@ -144,7 +146,9 @@ class HostLogs(Generic[Entry]):
             else:
                 # Unlike the list of hosts, this list needs neither the database nor Open vSwitch.
                 hosts = {view.host for view in client.list("/health", HealthView, kind="host")} | set(missing)
-        return hosts - {"", "*"} or {CONNECTED_HOST}
+        # A standalone daemon reports the name "", and `missing` has "*" if the hosts could not be listed.
+        named_hosts = hosts - {"", "*"}
+        return named_hosts or {CONNECTED_HOST}
 
     def _read_host(self, host: str) -> Sequence[Entry]:
         with Client(self._daemon, host) as client:

@@ -94,6 +94,7 @@ class Response:
         with _report_failures_as(ConnectionError):
             while chunk := self._response.read1(READ_SIZE):
                 yield decompressor.decompress(chunk) if is_gzip else chunk
+        # `length` counts the announced bytes that have not been read.
         if self._response.length:
             raise ConnectionError("the reply is shorter than its Content-Length")
         self.is_complete = True
@@ -117,7 +118,8 @@ class Connections:
 
     def close(self) -> None:
         while self._idle:
-            self._idle.pop()[0].close()
+            connection, _ = self._idle.pop()
+            connection.close()
 
     @contextmanager
     def request(
@@ -154,6 +156,7 @@ class Connections:
             connection, expiry = self._idle.pop()
             poller = select.poll()
             poller.register(connection.sock, select.POLLIN)
+            # An idle connection becomes readable when the daemon closes it.
             if time.monotonic() < expiry and not poller.poll(0):
                 return connection
             connection.close()

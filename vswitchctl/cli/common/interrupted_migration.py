@@ -43,7 +43,7 @@ def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
     try:
         yield
     except UserError as error:
-        if abort_thread.ident is None:
+        if abort_thread.ident is None:  # The thread never started, so there was no Ctrl-C.
             raise
         raise Aborted(error.message, error.remedy) from error
     finally:

@@ -15,7 +15,10 @@ from pathlib import Path
 from vswitchctl.errors import UserError
 
 CANNOT_REPLACE = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY})
-"""The directory is not writable, the owner cannot be kept, or the file is a mount point (see rename(2))."""
+"""The errors after which a file is written in place instead of being replaced.
+
+The directory is not writable, the owner cannot be kept, or the file is a mount point (see rename(2)).
+"""
 
 
 @contextmanager
@@ -50,11 +53,11 @@ def _write(path: Path, data: bytes) -> None:
         # Let the kernel follow the links first, because it enforces fs.protected_symlinks.
         old = path.stat()
     except FileNotFoundError:
-        _swap(path.resolve(), data, None)
+        _replace_atomically(path.resolve(), data, None)
         return
     if stat.S_ISREG(old.st_mode) and os.access(path, os.W_OK) and not _is_standard_output(old):
         try:
-            _swap(path.resolve(), data, old)
+            _replace_atomically(path.resolve(), data, old)
         except OSError as error:
             if error.errno not in CANNOT_REPLACE:
                 raise
@@ -68,7 +71,7 @@ def _is_standard_output(status: os.stat_result) -> bool:
     return os.path.samestat(status, os.fstat(1))
 
 
-def _swap(target: Path, data: bytes, old: os.stat_result | None) -> None:
+def _replace_atomically(target: Path, data: bytes, old: os.stat_result | None) -> None:
     draft = target.with_name(f".vswitchctl-{secrets.token_hex(8)}")
     descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666 if old is None else 0o600)
     try:

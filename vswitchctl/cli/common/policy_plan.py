@@ -21,6 +21,7 @@ def plan_policy_change(
     client: Client, stored: TopologyDocument, change: PolicyChange, *, impact: bool = True
 ) -> PlanView:
     """Return the changes that setting or removing one ACL or group would cause."""
+    # Drop the source lines of the old object and of its parts, such as the rules of an ACL.
     prefix = f"{change.entity}/"
     sources = {key: place for key, place in stored.sources.items() if not f"{key}/".startswith(prefix)}
     if change.value is not None:

@@ -33,7 +33,8 @@ def is_file(text: str) -> bool:
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
     """Resolve a command-line argument, which is a topology name or a file path, to a topology name.
 
-    Names take precedence over paths. Raise NotFound if the file is missing or has not been applied.
+    Names take precedence over paths. Raise NotFound if the file is missing or has not been applied. With
+    `destroyed`, a destroyed topology counts too if its history is still stored.
     """
     if not may_be_file(text):
         return text
@@ -126,12 +127,12 @@ def _declared_name(text: str, is_json: bool) -> str | None:
     from vswitchctl.topology.formats.json_source import read_json
     from vswitchctl.topology.formats.yaml_source import read_yaml
 
-    name_lines = NAME_LINE.findall(text)
-    if len(name_lines) > 1:
+    names = [name for _quote, name in NAME_LINE.findall(text)]
+    if len(names) > 1:
         return None
     read = read_json if is_json else read_yaml
     data = read(text, "topology").data
     if data is None:
-        return name_lines[0][1] if name_lines else None
+        return names[0] if names else None
     name = data.get("name") if isinstance(data, dict) else None
     return name if isinstance(name, str) and name else None

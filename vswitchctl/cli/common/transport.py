@@ -156,27 +156,33 @@ class Transport:
         return json.loads(self.send("GET", path, None, query))
 
     def one(
-        self, method: str, path: str, kind: type[V], body: BaseModel | YamlFile | None = None, /, **query: Any
+        self,
+        method: str,
+        path: str,
+        model: type[V],
+        body: BaseModel | YamlFile | None = None,
+        /,
+        **query: Any,
     ) -> V:
         """Send a request, and parse the JSON reply with the given pydantic model."""
-        return self._parse(self.send(method, path, body, query), kind)
+        return self._parse(self.send(method, path, body, query), model)
 
-    def list(self, path: str, kind: type[V], /, **query: Any) -> tuple[V, ...]:
+    def list(self, path: str, model: type[V], /, **query: Any) -> tuple[V, ...]:
         """Send a GET request for a list, and parse each item with the given pydantic model."""
         from pydantic import TypeAdapter, ValidationError
 
         content = self.send("GET", path, None, query)
         try:
-            return TypeAdapter(tuple[kind, ...]).validate_json(content)  # type: ignore[valid-type]
+            return TypeAdapter(tuple[model, ...]).validate_json(content)  # type: ignore[valid-type]
         except ValidationError as error:
             raise self._format_error(error) from error
 
     def stream(
-        self, method: str, path: str, kind: type[V], body: BaseModel | None = None, /, **query: Any
+        self, method: str, path: str, model: type[V], body: BaseModel | None = None, /, **query: Any
     ) -> Iterator[V]:
         """Send a request, and yield one parsed object for each line of the streamed reply."""
         for line in self._stream_lines(method, path, body, query):
-            yield self._parse(line, kind)
+            yield self._parse(line, model)
 
     def _stream_lines(
         self, method: str, path: str, body: BaseModel | None, query: Mapping[str, Any]
@@ -186,12 +192,12 @@ class Transport:
         with self.call(method, path, query, headers, content) as response:
             yield from filter(None, response.iter_lines())
 
-    def _parse(self, content: bytes | str, kind: type[V]) -> V:
+    def _parse(self, content: bytes | str, model: type[V]) -> V:
         """Parse a JSON reply with a pydantic model. If the reply reports an error, raise that error."""
         from pydantic import ValidationError
 
         try:
-            return kind.model_validate_json(content)
+            return model.model_validate_json(content)
         except ValidationError as error:
             from vswitchctl.cluster.api_errors import error_from_problem
             from vswitchctl.model.views.common import Problem

@@ -28,9 +28,13 @@ NAME_IS_TOPOLOGY: Final = ("destroy", "verify", "confirm", "history", "rollback"
 """The commands whose `name` argument is the name of a topology."""
 
 ACCEPT_DESTROYED: Final = ("history", "rollback", "events", "migrations")
+"""The commands that also accept a destroyed topology."""
 
 NO_DEFAULT_TOPOLOGY: Final = ("destroy", "show")
-"""`destroy` must not guess, and `acl show NAME` already means `show acls NAME`."""
+"""The commands in which the topology cannot be omitted.
+
+`destroy` must not guess, and `acl show NAME` already means `show acls NAME`.
+"""
 
 OMITTED: Final = "\0"
 """The placeholder for an omitted topology. No real argument can contain this character."""
@@ -115,10 +119,11 @@ class Command(TyperCommand):
             return self._run(ctx)
 
     def _run(self, ctx: Any) -> Any:
-        selector = LISTING_COMMANDS.get(command_words(ctx))
-        word = ctx.params.get(selector) if selector else None
+        filter_parameter = LISTING_COMMANDS.get(command_words(ctx))
+        word = ctx.params.get(filter_parameter) if filter_parameter else None
+        # In `flows list`, "list" is either a name or means "all". With --flush or --show, it is a name.
         may_mean_all = word in READ_VERBS and not ctx.params.get("flush") and not ctx.params.get("show")
-        self._resolve_topologies(ctx, skip=selector if may_mean_all else None)
+        self._resolve_topologies(ctx, skip=filter_parameter if may_mean_all else None)
         output = str(ctx.params.get("output"))
         if output in DATA_FORMATS and "json" in ctx.params:
             note_line(
@@ -131,7 +136,7 @@ class Command(TyperCommand):
             if not may_mean_all:
                 raise
         # The argument "list" matched no object, so run the command again without that argument.
-        ctx.params[selector] = None
+        ctx.params[filter_parameter] = None
         return super().invoke(ctx)
 
     def _resolve_topologies(self, ctx: Any, skip: str | None) -> None:

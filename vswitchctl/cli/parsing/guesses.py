@@ -116,7 +116,7 @@ def _build_subcommand_advice() -> dict[tuple[str, str], str]:
         add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE")
         add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME")
         del advice[group, "set"], advice[group, "remove"]  # These subcommands exist.
-    del advice["acl", "add"]
+    del advice["acl", "add"]  # This subcommand exists too.
     add("host", CREATE_VERBS, "add the host to the topology file, and use: vswitchctl cluster invite NAME")
     add("host", DELETE_VERBS, "to forget a removed host, use: vswitchctl host forget NAME")
     add("token", ("add", "new"), "use: vswitchctl token create")
@@ -186,6 +186,7 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
         return [group, *arguments]
     if verb in LIST_VERBS or group in ("lab", "cluster", "db", "pki"):
         return [*listing, *rest]
+    # `acl show TOPOLOGY NAME` is a real subcommand, whereas `acl show NAME` means `show acls NAME`.
     if group in ("acl", "group", "node") and (_count_names(rest) > 1 or {"-h", "--help"} & set(rest)):
         return [group, "show", *rest]
     return ["show", f"{group}s", *rest]

@@ -73,7 +73,7 @@ def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[W
         if not text.startswith("-") or text == "-":
             yield Word(None, text, [text])
         elif text.startswith("-o") and text != "-o":
-            yield Word("-o", text[2:].removeprefix("="), [text])
+            yield Word("-o", text.removeprefix("-o").removeprefix("="), [text])
         elif equals:
             yield Word(option, attached, [text])
         elif _takes_value(text, options) and position + 1 < len(arguments):
@@ -102,10 +102,10 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
     if word.option not in FORMAT_OPTIONS:
         return ""
     name = (word.value or "").lower()
-    takes_both = word.option in options and options[word.option].metavar == FILE_OR_FORMAT
-    if takes_both and ("." in name or "/" in name):
+    takes_file_or_format = word.option in options and options[word.option].metavar == FILE_OR_FORMAT
+    if takes_file_or_format and ("." in name or "/" in name):
         return ""
-    if word.option in options and not takes_both:
+    if word.option in options and not takes_file_or_format:
         # If the command defines `--format` without a `json` choice, treat `--format json` as `--json`.
         choices = getattr(options[word.option].type, "choices", None)
         return name if name in DATA_FORMATS and choices is not None and "json" not in choices else ""
@@ -114,7 +114,7 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
             f"there is no output format '{word.value}'" if word.value else f"{word.option} needs a format"
         )
         remedy = f"use {word.option} json or {word.option} yaml, or omit the option to get text"
-        if takes_both and name:
+        if takes_file_or_format and name:
             remedy += f". To name a file, write ./{word.value}"
         raise UserError(problem, remedy)
     return name

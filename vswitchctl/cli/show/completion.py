@@ -51,5 +51,7 @@ def complete_noun(incomplete: str) -> list[str]:
 
 def complete_name(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return shell completions for NAME in the command `show TYPE NAME`."""
-    completer = _COMPLETERS.get(NOUNS.get(str(ctx.params.get("noun")), ""))
+    spelling = str(ctx.params.get("noun"))
+    plural = NOUNS.get(spelling, "")
+    completer = _COMPLETERS.get(plural)
     return completer(ctx, incomplete) if completer else []

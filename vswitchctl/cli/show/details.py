@@ -107,18 +107,20 @@ def _source(site: Site, match: Match) -> str | None:
     if hasattr(view, "source"):
         return view.source  # type: ignore[no-any-return]
     if match.plural == "vms":
-        wanted = {(nic.topology, nic.entity) for nic in view.nics if nic.topology}
+        entities = {(nic.topology, nic.entity) for nic in view.nics if nic.topology}
     elif match.plural == "ports":
-        wanted = {(view.topology, view.entity)}
+        entities = {(view.topology, view.entity)}
     elif match.plural in ENTITY_SECTIONS:
         topologies = topologies_of(view) or list(getattr(view, "applied", {}))
-        wanted = {(topology, entity_id(ENTITY_SECTIONS[match.plural], view.name)) for topology in topologies}
+        entities = {
+            (topology, entity_id(ENTITY_SECTIONS[match.plural], view.name)) for topology in topologies
+        }
     else:
         return None
     sources = []
-    for topology in sorted({topology for topology, _ in wanted}):
+    for topology in sorted({topology for topology, _ in entities}):
         for entity in site.client.topology(topology).entities:
-            if (topology, entity.entity) in wanted and entity.source:
+            if (topology, entity.entity) in entities and entity.source:
                 sources.append(entity.source)
     return ", ".join(dict.fromkeys(sources)) or None
 
@@ -161,6 +163,7 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
     if match.plural == "vms":
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
+    # A table of related objects replaces the field of the same name, except for these two fields.
     omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
     # Show which link or network a switch port belongs to (the field `entity`).
     if match.plural == "ports":

@@ -45,6 +45,7 @@ def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, js
     plural = NOUNS.get(word)
     if plural is None:
         _show_without_noun(ctx, site, word, name, json)
+    # A type that is also in CATALOG, such as tokens, has its own command only for the list.
     elif plural in COMMANDS and (name is None or plural not in CATALOG):
         run_command(ctx, plural, name, site.topology, json)
     elif name is None:
@@ -85,6 +86,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
         matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
     if matches:
         print_matches(site, name, matches, json)
+    # `show TYPE list` lists all objects, unless one of them is named "list".
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
     else:

@@ -13,6 +13,7 @@ from vswitchctl.model.views.health import Health, HealthView, worst_health
 from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, PortView, TopologyView
 
 _Key = tuple[str, ...]
+"""A key such as ("port", HOST, PORT). A health report concerns an object if the two share a key."""
 
 _PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhcp"})
 """The kinds of components whose faults make a host unhealthy, such as its switch or an uplink.

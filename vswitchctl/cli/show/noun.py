@@ -64,7 +64,9 @@ class Noun:
         """Return the objects with the given name. Prefer matches by primary name to matches by alias."""
         matches = [view for view in views if name in self.all_names(view)]
         exact = [view for view in matches if name == self.primary_name(view)]
-        return matches if self.is_table else exact or matches
+        if self.is_table:
+            return matches
+        return exact or matches
 
 
 def topologies_of(view: Any) -> list[str]:

@@ -23,7 +23,7 @@ def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthVi
 
     Pass `topology` if the object does not store the name of its topology.
     """
-    if hasattr(view, "is_fault"):
+    if hasattr(view, "is_fault"):  # The object is itself a health report.
         return view  # type: ignore[no-any-return]
     if not noun.has_health:
         return None
@@ -60,7 +60,7 @@ def print_objects(
     columns = {}
     for name in names:
         if name == "health":
-            cells = [cell(part and part.health) for part in health]
+            cells = [cell(None if part is None else part.health) for part in health]
         else:
             value_of = noun.cells.get(name, attrgetter(name))
             cells = [cell(value_of(view)) for view in views]
@@ -85,10 +85,11 @@ def _print_status_reasons(views: Sequence[Any]) -> None:
                 labels_by_reason.setdefault((part.status, part.reason), []).append(label)
     terminal = console()
     for (status, reason), labels in labels_by_reason.items():
-        named = labels if len(labels) <= MAX_NAMED else labels[:1]
-        more = f" and {len(labels) - 1} more are " if len(labels) > MAX_NAMED else " is "
+        is_summarized = len(labels) > MAX_NAMED
+        named = labels[:1] if is_summarized else labels
+        verb = f" and {len(labels) - 1} more are " if is_summarized else " is "
         for label in named:
-            terminal.print(Text.assemble((label, "bold"), more, status_text(status), f": {reason}"))
+            terminal.print(Text.assemble((label, "bold"), verb, status_text(status), f": {reason}"))
 
 
 def _print_health_reasons(health: Sequence[HealthView | None]) -> None:

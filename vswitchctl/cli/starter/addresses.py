@@ -71,16 +71,21 @@ def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outs
             "it."
         )
     _check_addresses(subnet, address, next_hop, host)
-    return Outside(IPv4Interface((address, subnet.prefixlen)), next_hop, "", address_check, next_hop_check)
+    return Outside(
+        IPv4Interface((address, subnet.prefixlen)),
+        next_hop,
+        address_check=address_check,
+        next_hop_check=next_hop_check,
+    )
 
 
 def example_outside(host: HostNetwork) -> Outside:
     """Return a placeholder router address and next hop (RFC 5737), which the user must replace."""
     subnet = example_subnet(host)
     return Outside(
-        IPv4Interface((subnet[10], subnet.prefixlen)),
-        subnet[1],
-        (
+        address=IPv4Interface((subnet[10], subnet.prefixlen)),
+        next_hop=subnet[1],
+        subnet_check=(
             f"The subnet {subnet} is an example. Change the subnet, the router's address {subnet[10]} and "
             f"the next hop {subnet[1]} to your site's values. Until then, the VMs do not reach the outside."
         ),
@@ -130,7 +135,9 @@ def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None
     address = request.outside_address or request.next_hop
     if address is None:
         return None
-    subnet = next((own.network for own in host.addresses if address in own.network), None)
+    subnet = next(
+        (host_address.network for host_address in host.addresses if address in host_address.network), None
+    )
     if subnet is None or subnet.prefixlen == 32:
         raise UserError(
             (
@@ -147,6 +154,7 @@ def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
     interface = host.interface(device)
     subnets = [address.network for address in interface.addresses] if interface is not None else []
     subnets.sort(key=lambda subnet: _router_in(subnet, host) is None)
+    # A /31 or a /32 has no free address for the router.
     return next((subnet for subnet in subnets if subnet.prefixlen < 31), None)
 
 
@@ -198,7 +206,7 @@ def _check_addresses(
             f"--next-hop: {next_hop} is not in the outside subnet {subnet}",
             "give a next hop in the outside subnet, or correct --outside-address",
         )
-    if address == next_hop or address in (own.ip for own in host.addresses):
+    if address == next_hop or address in (host_address.ip for host_address in host.addresses):
         owner = "the next hop" if address == next_hop else "this host"
         raise UserError(
             f"--outside-address: {address} is the address of {owner}",

@@ -48,6 +48,7 @@ def choose_hosts(
         names = names or list(filter(is_name, [own_name]))
         unused_examples = [name for name in EXAMPLE_HOSTS if name not in names]
         missing_count = len(EXAMPLE_HOSTS) - len(names)
+        # Take the last names, so that this host stands in for example-1.
         examples = unused_examples[-missing_count:]
         names += examples
         checks.append(
@@ -105,5 +106,7 @@ def _with_prefix(address: str, host: HostNetwork) -> str:
     if "/" in address:
         return address
     ip = ip_interface(address).ip
-    subnet = next((own.network for own in host.addresses if ip in own.network), None)
+    subnet = next(
+        (host_address.network for host_address in host.addresses if ip in host_address.network), None
+    )
     return address if subnet is None else str(IPv4Interface((str(ip), subnet.prefixlen)))

@@ -72,7 +72,7 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
     uplink = choose_uplink(request, host)
     if uplink is None and request.template is Template.TRUNK:
         uplink = PLACEHOLDER_UPLINK
-    outside = None if uplink is None else _outside(request, host, uplink)
+    outside = None if uplink is None else _propose_outside(request, host, uplink)
     wants_uplink = bool(request.interface or request.outside_address or request.next_hop)
     has_spare_nic = uplink is not None and not uplink.shared and outside is not None
     through_host = request.template is Template.NAT and not wants_uplink and not has_spare_nic
@@ -98,12 +98,21 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
             uplink = replace(uplink, check=check.strip())
     subnets = inside_subnets(1 if request.template is Template.NAT else 2, host, taken)
     bridge = _bridge_name(request.name, host)
-    return Proposal(request, tuple(subnets), uplink, outside, hosts, bridge, no_uplink_check, through_host)
+    return Proposal(
+        request=request,
+        subnets=tuple(subnets),
+        uplink=uplink,
+        outside=outside,
+        hosts=hosts,
+        bridge=bridge,
+        no_uplink_check=no_uplink_check,
+        through_host=through_host,
+    )
 
 
-def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
+def _propose_outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
     if request.outside_address is not None or request.next_hop is not None:
-        return choose_outside(request, host, "")
+        return choose_outside(request, host, lan_device="")
     # The subnets on a VLAN trunk cannot be detected, so give the router an example address.
     if request.template is Template.TRUNK:
         return example_outside(host)

@@ -111,7 +111,8 @@ def parse_outside_address(text: str | None) -> tuple[IPv4Address | None, int | N
     if text is None:
         return None, None
     address, slash, prefix = text.partition("/")
-    if slash and not (prefix.isascii() and prefix.isdecimal() and len(prefix) < 3 and 0 < int(prefix) < 32):
+    is_short_number = prefix.isascii() and prefix.isdecimal() and len(prefix) < 3
+    if slash and not (is_short_number and 0 < int(prefix) < 32):
         raise UserError(
             f"--outside-address: '{prefix}' is not a prefix length from 1 to 31",
             "write the address like 192.0.2.10/24",

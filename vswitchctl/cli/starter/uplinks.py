@@ -53,9 +53,7 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    # Prefer an unused veth connected to a Linux bridge: the user probably created it as an uplink.
-    # If no veth is connected to a Linux bridge, prefer a bond or a physical NIC.
-    free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
+    free.sort(key=_rank)
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _build_choice(free[0], request.template, host, proposed=True)
     # In an overlay, the tunnels need the host's main NIC, so do not offer it as the uplink.
@@ -66,6 +64,18 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         if interface in usable and (request.template is Template.NAT or _can_share_trunk(interface)):
             return _build_choice(interface, request.template, host, proposed=True)
     return None
+
+
+def _rank(nic: HostInterface) -> tuple[bool, bool, bool, str]:
+    """Return a sort key that puts the best unused device first.
+
+    Prefer a device that is up. Then prefer a veth whose peer is in a Linux bridge, because the user probably
+    created it as an uplink. Then prefer a bond or a physical NIC to any other veth.
+    """
+    is_down = nic.state is not LinkState.UP
+    lacks_peer = not nic.peer
+    is_veth = nic.kind == "veth"
+    return is_down, lacks_peer, is_veth, nic.name
 
 
 def obstacle(interface: HostInterface, host: HostNetwork) -> str:
