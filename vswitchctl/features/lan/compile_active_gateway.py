@@ -12,9 +12,9 @@ from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.features.lan.compile_gateways import LanPlan, lan_plan, own_election
-from vswitchctl.features.lan.election import Contest, rank_candidates
+from vswitchctl.features.lan.election import Contest, heard_standing, rank_candidates
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.gateways import Election
+from vswitchctl.model.state.gateways import Election, UplinkElection
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.switch import LanGateway
 
@@ -43,6 +43,17 @@ def _standby_gateways(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers)
     return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
 
 
+def is_undisputed(contest: Contest, state: UplinkElection, heard: frozenset[int]) -> bool:
+    """Check whether an uplink hears peers, and would come first even if the silent ones were ready.
+
+    A pinned uplink must take such a gateway, because its present host yields as soon as it hears the uplink.
+    """
+    peers = {peer.mark for peer in contest.order if peer != contest.own}
+    silent = {mark for mark in peers if heard_standing(mark, heard) is None}
+    ranking = rank_candidates(contest, UplinkElection(state.standing), heard | silent)
+    return silent != peers and ranking[0] == contest.own
+
+
 @step(_standby_gateways, received_heartbeats, own_election, compare=True)
 def bridge_gateways(
     standby: StandbyGateways, received: ReceivedHeartbeats, election: Election
@@ -57,7 +68,9 @@ def bridge_gateways(
         state = election.of(contest.own.uplink)
         heard = received.get((bridge, gateway.ofport), frozenset())
         is_elected = rank_candidates(contest, state, heard)[0] == contest.own
-        answers = contest.network in state.active if state.is_pinned else is_elected
+        answers = is_elected
+        if state.is_pinned:
+            answers = contest.network in state.active or (is_elected and is_undisputed(contest, state, heard))
         return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
 
     return {

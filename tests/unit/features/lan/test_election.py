@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from vswitchctl.features.lan.compile_active_gateway import is_undisputed
 from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id, rank_candidates
 from vswitchctl.features.lan.saved_elections import FILE_NAME, ElectionFile, restore_elections
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
@@ -40,6 +41,16 @@ def test_a_host_in_maintenance_keeps_only_what_no_other_host_can_run() -> None:
     for network, expected in (("wan", "hv1"), ("db", "hv2")):
         contest = Contest(network, ORDER, ORDER[0], translates=network == "wan")
         assert rank_candidates(contest, state, {ORDER[1].mark})[0].host == expected
+
+
+def test_a_new_uplink_takes_a_gateway_at_once_unless_a_silent_host_may_come_first() -> None:
+    contest = Contest("wan", ORDER, ORDER[1], translates=True)
+    state = UplinkElection(is_pinned=True)
+    assert is_undisputed(contest, state, frozenset({heartbeat_id(ORDER[0].mark, Standing.MAINTENANCE)}))
+    assert not is_undisputed(contest, state, frozenset({ORDER[2].mark}))
+    first = contest._replace(own=ORDER[0])
+    assert is_undisputed(first, state, frozenset({ORDER[2].mark}))
+    assert not is_undisputed(first, state, frozenset())
 
 
 def test_a_restart_keeps_the_state_and_a_boot_begins_a_probation(tmp_path: Path) -> None:
