@@ -28,7 +28,7 @@ from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx
+from vswitchctl.topology import TopologyBuilder, from_networkx, load, to_networkx
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -162,7 +162,7 @@ def _document(source: Source) -> TopologyDocument:
     elif isinstance(source, Path | str):
         document = load(Path(source))
     else:
-        document = load_networkx(source)
+        return TopologyDocument(topology=from_networkx(source))
     return TopologyDocument(topology=document.require(), sources=document.sources)
 
 

@@ -83,3 +83,20 @@ def test_a_container_has_the_network_of_its_node(stack, tmp_path):
                 for pid in run("ip", "netns", "pids", "app1").split():
                     run("sh", "-c", f"kill -KILL {pid} || true")
         stack.cli("destroy", "containers", "--yes")
+
+
+def test_a_running_container_joins_as_an_external_namespace(stack, tmp_path):
+    file = tmp_path / "containers.yaml"
+    file.write_text(block("yaml", "name: containers").replace("namespace,", "namespace, external: true,"))
+    pidfile = tmp_path / "pid"
+    argv = without_an_image(f"podman run --rm --network none --pidfile {pidfile} IMAGE", tmp_path)
+    with provider(), subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as podman:
+        try:
+            assert b"ready\n" in iter(podman.stdout.readline, b"")
+            stack.apply(file)
+            run("ip", "netns", "attach", "app1", pidfile.read_text())
+            until(lambda: ask(PROVIDER, HOST4, 8080) == "container\n", "the forward reaches the container")
+        finally:
+            run("ip", "netns", "delete", "app1", check=False)
+            if pidfile.exists():
+                run("kill", "-KILL", pidfile.read_text())

@@ -42,7 +42,9 @@ def probe_differences(
     topology = matrix.topology
     senders = _in_namespaces(topology, sources)
     receivers = _in_namespaces(topology, targets)
-    absent = _namespaces_elsewhere(topology)
+    elsewhere = _namespaces_elsewhere(topology)
+    external = {name for name, node in topology.nodes.items() if has_own_namespace(node) and node.external}
+    absent = elsewhere | external
     senders = [endpoint for endpoint in senders if split_end(endpoint).node not in absent]
     local = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
     sample = choose_sample(matrix, senders, receivers, limit)
@@ -70,8 +72,10 @@ def probe_differences(
         *_compare_frame_probes(matrix, senders, sorted(local), absent),
     ]
     unasked = sorted(set(replies.unasked.values()))
-    if absent:
-        unasked.append(_not_probed(topology, absent))
+    if elsewhere - external:
+        unasked.append(_not_probed(topology, elsewhere - external))
+    if external:
+        unasked.append("External namespaces belong to other programs, so they were at most pinged.")
     view = ProbeView(
         asked=len(packets) - len(replies.unasked),
         answered=len(replies.answered),

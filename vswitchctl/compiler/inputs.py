@@ -65,6 +65,7 @@ OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")
 LINUX_BRIDGES = Value[frozenset[str]]("linux_bridges")
+FOREIGN_NAMESPACES = Value[Mapping[str, str] | None]("foreign_namespaces", compare=True)
 HOST = Value[str]("host", compare=True)
 DEVICES = Value[Mapping[str, Device]]("devices")
 TRANSFERRED_ZONES = Value[frozenset[int]]("carried", compare=True)
@@ -82,6 +83,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
     SYSTEM_DATAPATH,
     VMS,
     LINUX_BRIDGES,
+    FOREIGN_NAMESPACES,
     HOST,
     DEVICES,
     TRANSFERRED_ZONES,
@@ -148,6 +150,7 @@ own_vms = Step(VmFacts.of, VMS, _domain_names, compare=True)
     DEVICES,
     SHARED_DEVICES,
     DEVICE_USES,
+    FOREIGN_NAMESPACES,
     compare=True,
 )
 def device_facts(
@@ -160,6 +163,7 @@ def device_facts(
     devices: Mapping[str, Device],
     moved: frozenset[str],
     uses: Mapping[str, DeviceUse],
+    namespaces: Mapping[str, str] | None,
 ) -> Facts:
     """Return the host data that is needed to compile a topology's devices, such as its uplink NICs.
 
@@ -180,10 +184,13 @@ def device_facts(
     for name in ((shared | bridges) & devices.keys()) | overlapping.keys():
         addresses = overlapping.get(name, frozenset())
         relevant_devices[name] = devices[name]._replace(up=True, addresses=addresses, given=frozenset())
+    if namespaces is not None:
+        namespaces = {name: problem for name, problem in namespaces.items() if name in local.nodes}
     return Facts(
         host=host,
         system_datapath=system_datapath,
         linux_bridges=bridges,
+        foreign_namespaces=namespaces,
         devices=relevant_devices,
         moved=moved & names,
         used={device: use for device, use in uses.items() if device in names},

@@ -85,7 +85,7 @@ def add_links(builder: WiringBuilder, items: Items) -> None:
         first = nodes[ends[0].partition(":")[0]]
         second = nodes[ends[1].partition(":")[0]]
         devices = items.get(ends, _namespace_link, topology, link, first, second, mtus, tx_checksum)
-        if devices is None:
+        if devices is None or devices.veth.b.namespace not in builder.netlink.namespaces:
             _add_link(builder, link)
             continue
         name, veth, place, key, port = devices
@@ -130,7 +130,7 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
     owner = Owner(builder.topology.name, Section.LINKS.id(link_name(link)))
     if builder.remarks:
         for end in link.ends:
-            missing = builder.remarks.get(Owner(builder.topology.name, Section.NODES.id(end)))
+            missing = builder.remarks.get(Owner(builder.topology.name, Section.NODES.id(split_end(end).node)))
             if missing is not None:
                 _report_missing_device(builder, link, owner, missing)
                 return

@@ -41,6 +41,12 @@ def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
 
 
 def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Owner) -> None:
+    obstacle = _find_obstacle(builder, name) if node.external else None
+    if obstacle is not None:
+        builder.remarks[owner] = obstacle
+        return
+    if node.external and not _is_linked(builder, name, node):
+        return
     routes = {RouteSpec(route.to, route.via) for route in node.routes}
     if builder.has_gateways:
         routes |= {RouteSpec(to, via) for _, to, via in default_gateways(builder.topology, node)}
@@ -48,10 +54,26 @@ def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Ow
             RouteSpec(str(ip_network(gateway)), "", device)
             for device, gateway in find_off_prefix_gateways(builder.topology, node)
         }
-    builder.netlink.namespaces[name] = NamespaceSpec(owner, frozenset(routes))
+    builder.netlink.namespaces[name] = NamespaceSpec(owner, frozenset(routes), external=node.external)
     if type(node) is Tun:
         addresses = frozenset(node.ip)
         builder.netlink.tuns[name] = TunSpec(owner, node.device, node.mtu, addresses, node.user)
+
+
+def _find_obstacle(builder: WiringBuilder, name: str) -> Remark | None:
+    """Return the reason why an external namespace cannot get its interfaces now."""
+    namespaces = builder.facts.foreign_namespaces
+    if namespaces is None:
+        return None
+    if name not in namespaces:
+        return Remark("pending", f"namespace '{name}' does not exist yet")
+    return Remark("failed", namespaces[name]) if namespaces[name] else None
+
+
+def _is_linked(builder: WiringBuilder, name: str, node: Namespace) -> bool:
+    """Check whether a node gets a veth interface, by which alone an external namespace is recognized."""
+    ends = {f"{name}:{interface}" for interface in node.interfaces}
+    return any(not ends.isdisjoint(link.ends) for link in builder.topology.links)
 
 
 def _add_linux_bridge(builder: WiringBuilder, name: str, node: LinuxBridge, owner: Owner) -> None:

@@ -80,6 +80,13 @@ def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[WarningView
         )
 
 
+def _only_joins_or_leaves(change: Change) -> bool:
+    """Check for an external namespace, which a plan must not seem to create or delete."""
+    if change.kind is not Kind.NAMESPACE or change.action is Action.CHANGE:
+        return False
+    return bool((change.desired or change.observed).external)
+
+
 def build_host_plan(
     loop: LoopHandle,
     stored: Stored,
@@ -99,7 +106,7 @@ def build_host_plan(
     name = stored.topology.name
     with loop.paused():
         wiring = loop.preview.diff_devices(desired, netlink, ovs)
-    changes = [c for c in wiring if c.owner.topology == name]
+    changes = [c for c in wiring if c.owner.topology == name and not _only_joins_or_leaves(c)]
     released = {str(c.key) for c in changes if c.kind is Kind.TAP and c.action is Action.REMOVE}
     if released and vms is not None:
         warnings += tuple(lost_limit_warnings(released, vms))

@@ -16,7 +16,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm
+from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Uplink, Vm
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.change_findings import as_warning
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
@@ -100,9 +100,15 @@ def _ownership_problems(
             if bridge:
                 problem += f" (to remove the port, run: ovs-vsctl del-port {bridge} {name})"
             yield problem
+    elif isinstance(node, Namespace) and node.external:
+        if netlink.foreign_namespaces.get(name):
+            yield f"{entity}: {netlink.foreign_namespaces[name]}"
     elif kind == "netns":
         if _is_foreign(name, netlink.namespaces, ovs):
-            yield f"{entity}: a namespace named '{name}' already exists, and vswitchctl did not create it"
+            yield (
+                f"{entity}: a namespace named '{name}' already exists, and vswitchctl did not create it "
+                "(to connect it, set 'external: true')"
+            )
     elif _is_foreign(name, {**netlink.devices, **ovs.names}, ovs):
         yield f"{entity}: a device named '{name}' already exists, and vswitchctl did not create it"
 
@@ -196,6 +202,15 @@ def topology_warnings(
     """
     warnings = []
     for name, node in here.nodes.items():
+        if isinstance(node, Namespace) and node.external and name not in netlink.foreign_namespaces:
+            warnings.append(
+                WarningView(
+                    code="device-missing",
+                    entity=f"nodes/{name}",
+                    message=f"no other program has created namespace '{name}' yet, so the node stays pending",
+                    remedy=f"to name the namespace of a process, run: ip netns attach {name} PID",
+                )
+            )
         nics = node.interfaces if type(node) is Uplink and not node.through_host else ()
         for device in sorted(set(nics) - netlink.devices.keys()):
             warnings.append(

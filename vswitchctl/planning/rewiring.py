@@ -45,6 +45,10 @@ def _only_adds(old: Topology, new: Topology) -> bool:
     return old.links is new.links or {link.ends for link in old.links} <= {link.ends for link in new.links}
 
 
+def _is_external(node: object) -> bool:
+    return isinstance(node, Namespace) and node.external
+
+
 def _loses_route(old: Namespace, new: Namespace) -> bool:
     return (old.routes, old.default_route) != (new.routes, new.default_route)
 
@@ -109,7 +113,8 @@ class Rewiring:
         if isinstance(old, Vm):
             found = self._new_nics.get((old.domain, interface))
             return found if found in self._new_links else None
-        if not isinstance(new, EndpointNode) or type(new) is not type(old) or self._changes_host(name):
+        is_same_kind = type(new) is type(old) and _is_external(new) == _is_external(old)
+        if not isinstance(new, EndpointNode) or not is_same_kind or self._changes_host(name):
             return None
         if end in self._new_links:
             return end
@@ -318,7 +323,8 @@ class Rewiring:
         entity = Section.NETWORKS.id(network)
         successor = self.successor(end)
         node = split_end(end).node
-        if successor is None and not isinstance(self.old.nodes[node], Vm):
+        old = self.old.nodes[node]
+        if successor is None and not isinstance(old, Vm) and not _is_external(old):
             heir = self._heir(end)
             if heir:
                 template = f"recreates {{}} as a new namespace '{heir}', without its sockets and processes"

@@ -226,6 +226,7 @@ class HostState:
         self._vms = Latest(VmFactsReader())
         self._same_vms = Steady[VmFacts]()
         self._same_bridges = Steady[frozenset[str]]()
+        self._same_namespaces = Steady[Mapping[str, str]]()
         self._same_moved = Steady[frozenset[str]]()
         # This empty dictionary stands in for the host data that `compile_ahead()` adds later.
         self._placeholder_facts = dict[str, Any]()
@@ -275,6 +276,7 @@ class HostState:
             moved,
             self._missing_modules,
             FAILED_PROBES.value_in(self.submitted),
+            self._same_namespaces(netlink.foreign_namespaces),
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:

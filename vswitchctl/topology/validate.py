@@ -142,6 +142,7 @@ BASE_CHECKS: Final = CheckHooks(
         check_names.check_device_names,
         check_names.check_uplink_devices,
         check_names.check_bridge_devices,
+        check_names.check_external_namespaces,
         check_names.check_descriptions,
         references.check_tenants_exist,
         references.check_networks_exist,

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 
 from pyroute2.netlink import rtnl
@@ -17,6 +18,7 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.device_usage import device_uses
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
+from vswitchctl.drivers.netlink.external_namespaces import as_external
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
 from vswitchctl.drivers.netlink.ingress_filter import (
@@ -32,10 +34,11 @@ from vswitchctl.drivers.netlink.remover import Remover
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.drivers.netns import NETNS_DIR, open_namespace, run_in_thread
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
-from vswitchctl.model.state.resources import ROOT, ObservedNetlink
+from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink, Owner
 from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
@@ -88,6 +91,7 @@ class NetlinkDriver:
         self._watch = Watch()
         self._host = HostNamespaces()
         self._foreign: dict[str, tuple[int, int]] = {}
+        self._refused: dict[str, str] = {}
         self._unmounted_at: dict[str, float] = {}
         self._dirty: set[str] = {ROOT, DIRECTORY}
         self._outdated = False
@@ -143,6 +147,7 @@ class NetlinkDriver:
             if self._dirty or self._dirty_links or self._outdated or self._observed is None:
                 self._refresh()
                 observed = self._assembler.assemble(self._host.contents, self._host.names)
+                observed = replace(observed, foreign_namespaces=self._foreign_namespaces())
                 self._observed = self._observed if observed == self._observed else observed
             return self._observed
 
@@ -171,6 +176,7 @@ class NetlinkDriver:
                 for name in self._host.channels.keys() - open_channels:
                     self._host.channels[name].subscribe()
                     self._register(name)
+                    self._foreign.pop(name, None)
                 for name in self._host.dropped:
                     self._forget(name)
                 self._host.dropped.clear()
@@ -252,6 +258,10 @@ class NetlinkDriver:
     def speeds(self, names: Collection[str]) -> dict[str, int]:
         """Return the link speed in bit/s of each named device that reports a speed."""
         return link_speeds(names)
+
+    def _foreign_namespaces(self) -> dict[str, str]:
+        names = (name for name, owner in self._host.names.items() if owner is None)
+        return {name: self._refused.get(name, "") for name in names}
 
     def _follow(self) -> None:
         while True:
@@ -432,7 +442,8 @@ class NetlinkDriver:
                 dirty |= self._find_namespaces()
             if links and ROOT not in dirty and not self._read_links(links):
                 dirty.add(ROOT)
-            for name in dirty & self._host.channels.keys():
+            # Sorting puts the root namespace first, against which external namespaces are checked.
+            for name in sorted(dirty & self._host.channels.keys()):
                 self._read(name)
         except BaseException:
             self._dirty |= dirty
@@ -451,11 +462,22 @@ class NetlinkDriver:
     def _read(self, name: str) -> None:
         channel = self._host.channels[name]
         contents = read_contents(channel, name)
-        if name == ROOT or contents.owner is not None:
+        if name == ROOT or (contents.owner is not None and not self._is_second_name(name, contents.owner)):
             self._host.contents[name] = contents
+            return
+        contents = as_external(name, contents, self._host.contents[ROOT])
+        if contents.external is not None:
+            self._host.contents[name] = contents
+            self._host.names[name] = None
         else:
             self._record_as_foreign(name, channel.identity)
             self._forget(name)
+
+    def _is_second_name(self, name: str, owner: Owner) -> bool:
+        """Check whether another program has given this name to the namespace of a node."""
+        node = Section.NODES.name_of(owner.entity)
+        first = self._host.channels.get(node) if node and node != name else None
+        return first is not None and first.identity == self._host.channels[name].identity
 
     def _record_as_foreign(self, name: str, identity: tuple[int, int]) -> None:
         self._foreign[name] = identity
@@ -474,8 +496,14 @@ class NetlinkDriver:
         self._foreign = {
             name: identity for name, identity in self._foreign.items() if named.get(name) == identity
         }
+        self._refused = {name: LINKED_NAMESPACE.format(name) for name in kernel.linked_namespaces()}
+        for name, identity in named.items():
+            if identity is not None and identity[0] == self._host.inode:
+                self._refused[name] = OWN_NAMESPACE.format(name)
+                self._foreign[name] = identity
+        external = [name for name, contents in self._host.contents.items() if contents.external is not None]
         self._host.names.clear()
-        self._host.names.update(dict.fromkeys(self._foreign))
+        self._host.names.update(dict.fromkeys((*self._foreign, *self._refused, *external)))
         unmounted = [name for name, identity in named.items() if identity is None]
         for name in unmounted:
             owner = self._host.marked(name)

@@ -22,6 +22,7 @@ class Contents:
     - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
     - `global_addresses` has the root namespace's global IP addresses, except those of host ports.
     - `given` is the subset of `global_addresses` that vswitchctl added.
+    - `external` is the node of a namespace that belongs to another program.
     """
 
     links: dict[str, Link] = field(default_factory=dict)
@@ -35,6 +36,7 @@ class Contents:
     global_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     given: Mapping[int, frozenset[str]] = field(default_factory=dict)
     root: bool = False
+    external: Owner | None = None
 
     @property
     def owner(self) -> Owner | None:

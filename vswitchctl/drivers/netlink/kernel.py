@@ -121,6 +121,11 @@ def named_namespaces() -> dict[str, tuple[int, int] | None]:
     return namespaces
 
 
+def linked_namespaces() -> list[str]:
+    """Return the names of the symbolic links in NETNS_DIR."""
+    return [entry.name for entry in os.scandir(NETNS_DIR) if entry.is_symlink()]
+
+
 def identity(name: str) -> tuple[int, int]:
     """Return the inode number and ctime that identify a named namespace. Raises OSError."""
     status = (NETNS_DIR / name).stat()

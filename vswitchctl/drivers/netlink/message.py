@@ -319,11 +319,11 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
     return request(rtnl.RTM_DELROUTE, 0, body)
 
 
-def delete_advertised_default_route() -> bytes:
-    """Return the request that deletes one IPv6 default route learned from a router advertisement."""
+def delete_advertised_default_route(device: int) -> bytes:
+    """Return the request that deletes an IPv6 default route that a device learned from an advertisement."""
     protocol = rtnl.rt_proto["ra"]
     head = ROUTE.pack(socket.AF_INET6, 0, 0, 0, RT_TABLE_MAIN, protocol, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
-    return request(rtnl.RTM_DELROUTE, 0, head)
+    return request(rtnl.RTM_DELROUTE, 0, head + _u32(RTA["RTA_OIF"], device))
 
 
 def new_nsid(descriptor: int) -> bytes:

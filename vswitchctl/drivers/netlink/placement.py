@@ -125,7 +125,7 @@ def _describe_name_conflict(name: str, namespace: str = ROOT) -> str:
     if namespace:
         return (
             f"device '{name}' already exists in namespace '{namespace}' and is not managed by vswitchctl; "
-            "rename the node or delete the device"
+            "rename the interface or delete the device"
         )
     return (
         f"device '{name}' already exists and is not managed by vswitchctl; rename the node or "

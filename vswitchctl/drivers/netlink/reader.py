@@ -363,7 +363,9 @@ def _namespaces(
     }
     for name, namespace_contents in contents.items():
         owner = namespace_contents.owner
-        if name != ROOT and owner is not None:
+        if namespace_contents.external is not None:
+            specs[name] = NamespaceSpec(namespace_contents.external, namespace_contents.routes, external=True)
+        elif name != ROOT and owner is not None:
             specs[name] = NamespaceSpec(
                 owner, namespace_contents.routes, loopback_up=namespace_contents.loopback_up
             )

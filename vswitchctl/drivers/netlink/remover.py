@@ -68,6 +68,9 @@ class Remover(Work):
         name = str(change.key)
         contents = self.host.contents.get(name)
         owner = contents.owner if contents is not None else self.host.names.get(name)
+        if change.observed.external:
+            self.touched.add(name)
+            return
         if owner != change.owner:
             return
         self.touched.add(name)

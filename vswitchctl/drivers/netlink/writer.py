@@ -13,12 +13,14 @@ import os
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 
 from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plugging, tuns, underlays
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.external_namespaces import as_external, enter_external
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
@@ -29,6 +31,7 @@ from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
 from vswitchctl.drivers.syscalls import setns
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses
 from vswitchctl.model.state.resources import (
@@ -83,7 +86,10 @@ class Writer(Work):
         new = []
         for change in changes:
             name = str(change.key)
-            if self.host.is_foreign(name):
+            if change.desired.external:
+                if name not in self.host.channels:
+                    run_in_thread(partial(self._join, change))
+            elif self.host.is_foreign(name):
                 self.fail(change, _describe_namespace_conflict(name))
             elif name in self.host.channels:
                 batch = Batch()
@@ -95,6 +101,26 @@ class Writer(Work):
             run_in_thread(lambda: self._make_namespaces(new))
         for change in self.good(changes):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
+
+    def _join(self, change: Change) -> None:
+        """Open the namespace of another program. Call this method in a separate thread."""
+        name = str(change.key)
+        try:
+            with ExitStack() as opened, ExitStack() as unfinished:
+                descriptor = open_namespace(name)
+                opened.callback(os.close, descriptor)
+                channel, contents = enter_external(self.host, name, descriptor)
+                unfinished.callback(channel.close)
+                channel.nsid = self._assign_nsid(descriptor)
+                unfinished.pop_all()
+        except ApplyError as error:
+            self.fail(change, error.message)
+        except OSError as error:
+            self.fail(change, refused(change, error))
+        else:
+            self.host.channels[name] = channel
+            self.host.contents[name] = as_external(name, contents, self.host.contents[ROOT])
+            self.touched.add(name)
 
     def _make_namespaces(self, changes: Sequence[Change]) -> None:
         """Create the requested network namespaces.
@@ -259,7 +285,7 @@ class Writer(Work):
             for change in changes:
                 first, second = _ends(change)
                 try:
-                    descriptor = _descriptor(first, second, descriptors)
+                    descriptor = _descriptor(first, second, descriptors, self.host.channels)
                 except OSError as error:
                     self.fail(change, f"cannot open namespace '{second.namespace}': {error.strerror}")
                     continue
@@ -346,6 +372,7 @@ class Writer(Work):
             current_routes = (
                 self._routes_now(namespace) if wanted or namespace in self.host.contents else frozenset()
             )
+            is_external = change.desired.external
             batch = Batch()
             for spec in sorted(current_routes - wanted, key=_route_order, reverse=True):
                 batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _describe_route(spec))
@@ -357,18 +384,21 @@ class Writer(Work):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements.
                     # Adding a default route fails with EEXIST if an advertised route has the same metric.
-                    for _ in self._devices(namespace):
+                    for device in self._devices(namespace, only_ours=is_external).values():
                         batch.add(
                             change,
-                            message.delete_advertised_default_route(),
+                            message.delete_advertised_default_route(device),
                             {errno.ESRCH},
                             _describe_route(spec),
                         )
                 request = message.route(
-                    spec, add=True, device=devices.get(spec.device, 0), replace=has_on_link_route
+                    spec,
+                    add=True,
+                    device=devices.get(spec.device, 0),
+                    replace=has_on_link_route and not is_external,
                 )
                 batch.add(change, request, part=_describe_route(spec))
-            self.send(namespace, batch)
+            self.send(namespace, batch, _describe_external_route_error if is_external else None)
 
     def _keep_routes(self, namespace: str, before: Contents) -> None:
         """Restore the routes that the kernel deleted when an interface was recreated."""
@@ -376,10 +406,10 @@ class Writer(Work):
         # Ignore errors. If a route is still missing, the driver notices when it next reads the routes.
         self.host.channels[namespace].run([message.route(spec, add=True) for spec in lost])
 
-    def _devices(self, namespace: str) -> dict[str, int]:
+    def _devices(self, namespace: str, *, only_ours: bool = False) -> dict[str, int]:
         """Read the devices of a namespace from the kernel, and return their ifindexes by name."""
         links = map(parse_link, self.host.channels[namespace].dump(rtnl.RTM_GETLINK))
-        return {link.name: link.index for link in links}
+        return {link.name: link.index for link in links if link.owner is not None or not only_ours}
 
     def _routes_now(self, namespace: str) -> frozenset[RouteSpec]:
         routes = map(parse_route, self.host.channels[namespace].dump(rtnl.RTM_GETROUTE))
@@ -413,16 +443,21 @@ def _loopback_request(spec: NamespaceSpec) -> bytes:
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 
-def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | None:
+def _descriptor(
+    home: VethEnd, end: VethEnd, opened: dict[str, int], channels: Mapping[str, Channel]
+) -> int | None:
     """Return a file descriptor for the network namespace of the veth interface `end`.
 
     Return None if `end` is in the same namespace as its peer, `home`. Open descriptors are cached in
-    `opened`.
+    `opened`. Raise OSError if the name now leads to another namespace than the one that was checked.
     """
     if end.namespace == home.namespace:
         return None
     if end.namespace not in opened:
         opened[end.namespace] = open_namespace(end.namespace)
+    status = os.fstat(opened[end.namespace])
+    if (status.st_ino, status.st_ctime_ns) != channels[end.namespace].identity:
+        raise OSError(errno.ESTALE, "it has just been replaced")
     return opened[end.namespace]
 
 
@@ -430,6 +465,15 @@ def _describe_namespace_conflict(name: str) -> str:
     return (
         f"namespace '{name}' already exists and is not managed by vswitchctl; rename the node or delete the "
         "namespace"
+    )
+
+
+def _describe_external_route_error(change: Change, error: OSError) -> str:
+    if error.errno != errno.EEXIST:
+        return refused(change, error, "a route")
+    return (
+        f"namespace '{change.name}' has its own route to a destination of the node; delete that route, or "
+        "remove the node's route, for example with 'default_route: false'"
     )
 
 

@@ -220,6 +220,14 @@ class Namespace(Placed):
         False,
         description="If true, 'vswitchctl migrate' can move the namespace to another host. Default: false.",
     )
+    external: StrictBool = key(
+        False,
+        since="0.10.0",
+        description=(
+            "If true, another program creates the namespace, as /run/netns/NODE. vswitchctl waits for it, "
+            "adds the interfaces and routes, and never deletes it. Default: false."
+        ),
+    )
     standalone: StrictBool = key(
         False,
         description=(
@@ -296,6 +304,7 @@ class Tun(Namespace):
             "The ID of the user that may open the TUN device. Default: only root may open the device."
         ),
     )
+    external: ClassVar[bool] = False  # type: ignore[misc]
 
 
 class HostPort(Namespace):
@@ -321,6 +330,7 @@ class HostPort(Namespace):
     routes: ClassVar[tuple[Route, ...]] = ()  # type: ignore[misc]
     default_route: ClassVar[bool] = False  # type: ignore[misc]
     movable: ClassVar[bool] = False  # type: ignore[misc]
+    external: ClassVar[bool] = False  # type: ignore[misc]
 
 
 def has_own_namespace(node: object) -> TypeGuard[Namespace]:

@@ -43,6 +43,13 @@ The number is ASCII 'v', and lies in the range above RTPROT_STATIC (see rtnetlin
 ROOT = ""
 """The network namespace that the daemon runs in."""
 
+OWN_NAMESPACE = "/run/netns/{} is the host's own network namespace, which only a 'host-port' node may connect"
+LINKED_NAMESPACE = (
+    "/run/netns/{0} is a symbolic link, whose target can change unnoticed. Replace it by running: "
+    "ip netns attach {0} PID"
+)
+"""The reasons why a name in /run/netns cannot be an external namespace."""
+
 
 def whole_topology(name: str) -> Owner:
     """Return the `Owner` to use for errors that affect a whole topology rather than one object."""
@@ -77,12 +84,14 @@ class RouteSpec:
 class NamespaceSpec:
     """A named network namespace (/run/netns/NAME) and its routes.
 
-    The ifalias of the loopback device records which topology object the namespace belongs to.
+    The ifalias of the loopback device records which topology object the namespace belongs to. An `external`
+    namespace belongs to another program, and counts as present while it has a veth interface of vswitchctl.
     """
 
     owner: Owner
     routes: frozenset[RouteSpec] = frozenset()
     loopback_up: bool = True
+    external: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -429,6 +438,7 @@ class ObservedNetlink:
     - `owned` contains the resources that vswitchctl manages.
     - `broken` holds the remaining devices of vswitchctl's incomplete veth pairs.
     - `namespaces` maps every name in /run/netns to its topology object, or to None.
+    - `foreign_namespaces` maps each namespace of another program to the reason why it cannot join, or to ''.
 
     The following fields describe only the root namespace:
 
@@ -451,6 +461,7 @@ class ObservedNetlink:
     foreign_bridges: frozenset[str] = frozenset()
     addressed: Mapping[str, Device] = field(default_factory=dict)
     routes: frozenset[RouteSpec] = frozenset()
+    foreign_namespaces: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -604,6 +615,7 @@ class Facts:
     - `moved` contains the uplink NICs for which the host uses a substitute device, such as 'eth0-host'.
     - `missing_modules` contains the NAT helper modules that the kernel cannot load.
     - `failed_probes` contains the health checks that the targets of port forwards currently fail.
+    - `foreign_namespaces` is as in `ObservedNetlink`. With None, every external namespace counts as present.
     - `link_speeds` holds the speed in bit/s of each uplink device that has queues.
     - `ovs_version` is the version of Open vSwitch. It is known only if an uplink has queues.
     - `host_guard` is empty unless a router reaches the outside through this host.
@@ -622,6 +634,7 @@ class Facts:
     moved: frozenset[str] = frozenset()
     missing_modules: frozenset[str] = frozenset()
     failed_probes: frozenset[ProbeKey] = frozenset()
+    foreign_namespaces: Mapping[str, str] | None = None
     link_speeds: Mapping[str, int] = field(default_factory=dict)
     ovs_version: str = ""
     host_guard: HostGuard = field(default_factory=HostGuard)

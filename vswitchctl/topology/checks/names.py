@@ -90,6 +90,13 @@ def check_device_names(subject: Subject) -> Iterator[Issue]:
             yield Issue(placed.path, *problem)
 
 
+def check_external_namespaces(subject: Subject) -> Iterator[Issue]:
+    for name, node in subject.topology.nodes.items():
+        if isinstance(node, Namespace) and node.external and node.movable:
+            message = "an external namespace cannot move, because another program creates it"
+            yield Issue(("nodes", name, "movable"), message, "remove 'movable' or 'external'")
+
+
 def check_bridge_devices(subject: Subject) -> Iterator[Issue]:
     """Check that the key `device` of a Linux bridge names no device that another node of its host uses."""
     nodes = subject.topology.nodes

@@ -1,0 +1,147 @@
+"""A namespace of another program gets a port with ACLs, gets it back when it is recreated, and survives."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.acl import SILENCE, ask, server
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.both_datapaths
+
+BOX = "10.1.0.11"
+NAME = Path("/run/netns/box")
+SITE = """
+name: joined
+networks: {web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}}
+routers: {edge: {networks: [web]}}
+nodes:
+  br0: {kind: bridge}
+  box: {kind: namespace, external: true, bridge: br0,
+        interfaces: {eth0: {network: web, ip: 10.1.0.11/24, acls: web}}}
+  client: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: 10.1.0.21/24}}}
+acls: {web: [{direction: in, action: allow, protocol: tcp, ports: 80}]}
+"""
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Iterator[Path]:
+    path = tmp_path / "joined.yaml"
+    path.write_text(SITE)
+    yield path
+    for name in ("box", "runtime"):
+        run("ip", "netns", "delete", name, check=False)
+
+
+@contextlib.contextmanager
+def container() -> Iterator[int]:
+    """Run a process in a new network namespace, and yield its ID."""
+    argv = ["unshare", "--net", "sh", "-c", "echo ready; exec cat"]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None and process.stdout.readline()
+        yield process.pid
+
+
+def said(stack: Stack, *arguments: str) -> str:
+    done = stack.call(*arguments)
+    return " ".join((done.stdout + done.stderr).split())
+
+
+def await_node(stack: Stack, text: str) -> None:
+    until(lambda: text in str(stack.get("/nodes")), f"the node says: {text}")
+
+
+def assert_filtered(stack: Stack) -> None:
+    until(lambda: "default via 10.1.0.1" in run("ip", "-n", "box", "route"), "the namespace has its route")
+    with server("box", 80, 22):
+        assert ask("client", BOX, 80) == "question"
+        assert ask("client", BOX, 22, patience=SILENCE) == "silence"
+    until(lambda: stack.in_sync("joined"), "the topology is in sync")
+
+
+def test_a_recreated_namespace_gets_its_port_and_its_acls_back(stack: Stack, file: Path) -> None:
+    assert "ip netns attach box PID" in said(stack, "plan", str(file))
+    stack.apply(file)
+    await_node(stack, "namespace 'box' does not exist yet")
+    assert not NAME.exists()
+    with container() as first, container() as second:
+        run("ip", "netns", "attach", "runtime", str(first))  # A runtime has its own name for the namespace.
+        run("ip", "netns", "attach", "box", str(first))
+        assert_filtered(stack)
+        port = run("ip", "-n", "box", "-o", "link", "show", "eth0")
+        stack.kill_daemon()
+        stack.cli("up")
+        until(lambda: stack.in_sync("joined"), "the topology is in sync")
+        assert run("ip", "-n", "box", "-o", "link", "show", "eth0") == port
+        verified = str(stack.json("verify", "joined", "--probe"))
+        assert "at most pinged" in verified
+
+        run("sh", "-ec", f"ip netns delete box; ip netns attach box {second}")
+        assert_filtered(stack)
+        assert "eth0" not in run("ip", "-n", "runtime", "link")
+
+        run("ip", "-n", "box", "link", "delete", "eth0")
+        assert_filtered(stack)
+
+        file.write_text(SITE.replace("external: true, ", ""))
+        assert "set 'external: true'" in said(stack, "plan", str(file))
+        destroyed = said(stack, "destroy", "joined", "--yes")
+        assert "run in the namespace" not in destroyed
+        assert NAME.samefile(f"/proc/{second}/ns/net")
+        links = run("ip", "-n", "box", "link")
+        assert "eth0" not in links and "vswitchctl" not in links
+
+
+def test_the_namespace_of_the_host_is_refused(stack: Stack, file: Path) -> None:
+    devices = set(run("ip", "-br", "-4", "address").splitlines())
+    own = str(stack.daemon_pid())
+    NAME.symlink_to(f"/proc/{own}/ns/net")
+    assert "is a symbolic link" in said(stack, "apply", str(file), "--yes")
+    NAME.unlink()
+    run("ip", "netns", "attach", "box", own)
+    assert "host's own network namespace" in said(stack, "apply", str(file), "--yes")
+    assert "joined" not in str(stack.get("/topologies"))
+
+    run("sh", "-ec", "ip netns delete box; ip netns add box")
+    stack.apply(file)
+    run("sh", "-ec", f"ip netns delete box; ip netns attach box {own}")
+    await_node(stack, "own network namespace")
+    assert "All is well" not in said(stack, "status")
+    run("ip", "netns", "delete", "box")
+    NAME.symlink_to(f"/proc/{own}/ns/net")
+    await_node(stack, "is a symbolic link")
+    NAME.unlink()
+    assert set(run("ip", "-br", "-4", "address").splitlines()) == devices
+
+    run("sh", "-ec", "touch /run/netns/box; mount --bind /run/netns/client /run/netns/box")
+    await_node(stack, "is the same as 'client'")
+    assert NAME.exists() and BOX not in run("ip", "-n", "client", "address")
+
+
+def test_the_devices_and_routes_of_the_other_program_stay(stack: Stack, file: Path) -> None:
+    run("ip", "netns", "add", "box")
+    for command in (
+        "link add eth0 up type veth peer name other",
+        "link set other up alias vswitchctl:joined/links/br0--client:eth0",
+        "address add 192.0.2.2/24 dev eth0",
+        "route add default via 192.0.2.1",
+    ):
+        run("ip", "-n", "box", *command.split())
+    assert "device 'eth0' already exists in namespace 'box'" in said(stack, "apply", str(file), "--yes")
+    file.write_text(
+        SITE.replace("{eth0: {network: web, ip: 10.1.0.11", "{net1: {network: web, ip: 10.1.0.11")
+    )
+    assert "'default_route: false'" in said(stack, "apply", str(file), "--yes")
+    file.write_text(file.read_text().replace("external: true", "external: true, default_route: false"))
+    stack.apply(file)
+    with server("box", 80):
+        assert ask("client", BOX, 80) == "question"
+    stack.cli("destroy", "joined", "--yes")
+    assert "default via 192.0.2.1 dev eth0" in run("ip", "-n", "box", "route")
