@@ -130,12 +130,13 @@ class VlanObserver:
                 or peers[path.peer.host].has_applied(snapshot.intent[path.uplink.topology])
             )
         ]
-        downgraded_hosts = self._readiness.find_older({path.peer.host for path in failed} - peers.keys())
         results |= {key: True for key, replied in retries.items() if replied}
-        # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
         reached_hosts = {path.peer.host for path in paths if path.key in results}
-        suspects = {path.peer.host for path in failed} - reached_hosts - peers.keys()
-        dead_hosts = {host for host, peer in self._readiness.ask(suspects).items() if not peer.parts}
+        unasked_hosts = {path.peer.host for path in failed} - peers.keys()
+        downgraded_hosts = self._readiness.find_older(unasked_hosts & reached_hosts)
+        # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
+        suspects = self._readiness.ask(unasked_hosts - reached_hosts)
+        dead_hosts = {host for host, peer in suspects.items() if not peer.parts}
         excused = downgraded_hosts | dead_hosts
         return results | {path.key: False for path in failed if path.peer.host not in excused}
 

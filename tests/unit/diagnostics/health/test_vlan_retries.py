@@ -15,7 +15,8 @@ OLDER = PeerState(is_older=True)
     ("has_worked", "version", "peer", "replies_to_retry", "expected", "is_queried"),
     [
         (True, "0.7.0", APPLIED, True, True, False),
-        (True, "0.7.0", APPLIED, False, False, False),
+        (True, "0.7.0", APPLIED, False, False, True),
+        (True, "0.7.0", PeerState(), False, None, True),
         (True, "0.2.0", APPLIED, False, False, True),
         (True, "0.2.0", OLDER, False, None, True),
         (False, "0.2.0", OLDER, False, None, True),
