@@ -27,7 +27,7 @@ from vswitchctl.topology import (
     to_networkx,
     validate,
 )
-from vswitchctl.topology.load import FORMATS, Format
+from vswitchctl.topology.formats.input_files import FORMATS, Format
 
 COMMON = settings(deadline=None, max_examples=150)
 formats = st.sampled_from(sorted(set(FORMATS.values())))

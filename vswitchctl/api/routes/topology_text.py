@@ -18,8 +18,9 @@ from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, TopologyFileView
 from vswitchctl.topology.dangling_references import exported
+from vswitchctl.topology.formats.input_files import FORMATS
 from vswitchctl.topology.formats.networkx_io import dump_yaml
-from vswitchctl.topology.load import FORMATS, load_text, load_yaml
+from vswitchctl.topology.load import load_text, load_yaml
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.schema import json_schema_text
 

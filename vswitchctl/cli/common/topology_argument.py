@@ -98,7 +98,8 @@ def has_history(client: Client, name: str) -> bool:
 def name_in_file(file: Path) -> str:
     """Read the topology's name from a file. Errors elsewhere in a YAML or JSON file are ignored."""
     from vswitchctl.cli.common.document import load_file
-    from vswitchctl.topology.load import FORMATS, load_text, place_of_file, read_text
+    from vswitchctl.topology.formats.input_files import FORMATS, place_of_file, read_text
+    from vswitchctl.topology.load import load_text
     from vswitchctl.topology.loading.marked_data import Source
 
     source = Source(place_of_file(file))

@@ -15,7 +15,8 @@ from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Range
 from vswitchctl.diagnostics.verification.assertions.routers import Entrance, router_models
 from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE, services
 from vswitchctl.diagnostics.verification.assertions.work import Work
-from vswitchctl.diagnostics.verification.predictions import Endpoint, Pair
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
+from vswitchctl.diagnostics.verification.predictions import Pair
 from vswitchctl.diagnostics.verification.reasons import Verdict
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.nat import Range

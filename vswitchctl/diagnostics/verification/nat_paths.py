@@ -34,8 +34,9 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
     joining_addresses,
 )
 from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.predictions import USABLE_SOURCES, Endpoint, choose_host
+from vswitchctl.diagnostics.verification.predictions import USABLE_SOURCES, choose_host
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored

@@ -22,7 +22,6 @@ from vswitchctl.diagnostics.verification.assertions.connections import (
     usable_courses,
 )
 from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
-from vswitchctl.diagnostics.verification.assertions.parties import Party
 from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import (
@@ -32,8 +31,9 @@ from vswitchctl.diagnostics.verification.assertions.services import (
     WHOLE,
     services,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import Station, joining_addresses
+from vswitchctl.diagnostics.verification.assertions.stations import joining_addresses
 from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why
 from vswitchctl.model.entity_id import Section
 from vswitchctl.topology.queries.routing import router_of
@@ -44,20 +44,6 @@ USABLE_SOURCES: Final = ROUTABLE - subnets(["::/3", "fe00::/7"])
 """The source addresses that routers and receivers accept (RFC 6890)."""
 
 _DHCP_REQUESTS: Final = services("udp", [67], 4) | services("udp", [547], 6)
-
-
-class Endpoint(NamedTuple):
-    """A declared interface, which is the only member of its party."""
-
-    end: str
-    node: str
-    network: str
-    tenant: str
-    switch: str
-    station: Station
-    primary: Ranges
-    link_local: Ranges
-    party: Party
 
 
 class Prediction(NamedTuple):

@@ -9,7 +9,7 @@ from vswitchctl.model.entity_id import Section, split_entity
 
 if TYPE_CHECKING:
     from vswitchctl.diagnostics.verification.assertions.filters import Entry
-    from vswitchctl.diagnostics.verification.predictions import Endpoint
+    from vswitchctl.diagnostics.verification.endpoint import Endpoint
 
 
 class Why(StrEnum):

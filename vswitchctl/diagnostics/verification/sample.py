@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.predictions import Endpoint
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})

@@ -12,9 +12,9 @@ from typing import Any, Final, Literal
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.topology.document import Finding, sort_findings
+from vswitchctl.topology.formats.input_files import place_of_file, read_text
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.load import place_of_file, read_text
 from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source
 from vswitchctl.topology.loading.model_validation import check_shape

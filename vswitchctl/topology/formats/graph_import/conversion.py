@@ -25,8 +25,8 @@ from vswitchctl.topology.formats.graph_import.names import rename_nodes
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_import.reading import read_graph
 from vswitchctl.topology.formats.graph_source import topology_data
+from vswitchctl.topology.formats.input_files import place_of_file
 from vswitchctl.topology.formats.naming import as_name
-from vswitchctl.topology.load import place_of_file
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 from vswitchctl.topology.validate import assemble
 

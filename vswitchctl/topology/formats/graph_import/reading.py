@@ -14,11 +14,11 @@ from vswitchctl.topology.formats.graph_import.json_graph import read_json_graph
 from vswitchctl.topology.formats.graph_import.netlab import read_netlab
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graphml import parse_graphml
+from vswitchctl.topology.formats.input_files import detect_format, read_bytes
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.lab_files import detect_lab_program
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.load import detect_format, read_bytes
 from vswitchctl.topology.loading.marked_data import (
     MAX_BYTES,
     MarkedDict,

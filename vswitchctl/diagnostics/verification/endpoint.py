@@ -1,0 +1,23 @@
+"""Describe one end of the connections that `verify` tests."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.assertions.parties import Party
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
+from vswitchctl.diagnostics.verification.assertions.stations import Station
+
+
+class Endpoint(NamedTuple):
+    """A declared interface, which is the only member of its party."""
+
+    end: str
+    node: str
+    network: str
+    tenant: str
+    switch: str
+    station: Station
+    primary: Ranges
+    link_local: Ranges
+    party: Party

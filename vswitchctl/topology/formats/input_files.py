@@ -1,0 +1,68 @@
+"""Read the text of a file or of standard input, and find out which format it has."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Collection
+from pathlib import Path as FilePath
+from typing import Final, Literal
+
+from vswitchctl.topology.formats.foreign_attributes import add_import_hint
+from vswitchctl.topology.formats.xml_text import decode_xml
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, Place, Source, Unreadable, decode
+
+Format = Literal["yaml", "json", "graphml"]
+
+FORMATS: Final[dict[str, Format]] = {".yaml": "yaml", ".yml": "yaml", ".json": "json", ".graphml": "graphml"}
+
+STANDARD_INPUT: Final = ("-", "/dev/stdin")
+"""The file names that mean standard input on the command line."""
+
+
+def place_of_file(path: FilePath) -> Place:
+    return Place("stdin" if str(path) in STANDARD_INPUT else str(path))
+
+
+def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple[str, Format] | None:
+    """Return the text and the format of a file, or add an error to `source` and return None.
+
+    `formats` lists the accepted file extensions. If the file has no extension, the format is detected from
+    the content.
+    """
+    suffix = path.suffix.lower()
+    if suffix and suffix not in formats:
+        *others, last = (*formats, ".py") if formats is FORMATS else formats
+        remedy = f"use a file with one of the extensions {', '.join(others)} or {last}"
+        if suffix in (".gml", ".gexf"):
+            remedy = add_import_hint(remedy, source.place)
+        source.error(0, (), f"unknown file format '{path.suffix}'", remedy)
+        return None
+    try:
+        raw = read_bytes(path)
+        format = FORMATS[suffix] if suffix else detect_format(raw)
+        text = decode_xml(raw, source) if format == "graphml" else decode(raw, source)
+        return text, format
+    except Unreadable:
+        return None
+    except OSError as error:
+        source.error(
+            0, (), f"cannot read the file: {error.strerror or error}", "check the path and its permissions"
+        )
+        return None
+
+
+def read_bytes(path: FilePath) -> bytes:
+    """Read at most MAX_BYTES + 1 bytes, which is enough to detect an oversized file without loading it."""
+    if str(path) in STANDARD_INPUT:
+        return sys.stdin.buffer.read(MAX_BYTES + 1)
+    with path.open("rb") as file:
+        return file.read(MAX_BYTES + 1)
+
+
+def detect_format(raw: bytes) -> Format:
+    """Detect the format of a document from its first bytes."""
+    start = re.sub(rb"^\xef\xbb\xbf|^\xff\xfe|^\xfe\xff|[\0\s]+", b"", raw[:1000])
+    if start.startswith(b"<"):
+        return "graphml"
+    return "json" if re.match(rb'\{["}]|\[[{"\]]', start) else "yaml"
