@@ -251,7 +251,8 @@ def test_nouns_answer_lists(api: Served) -> None:
 def test_flows_of_a_bridge(api: Served) -> None:
     view = FlowView(bridge="br-a", table="l2", priority=1, match="in_port=1", actions="2", cookie="0x1")
     api.service.flow_views["br-a"] = (view,)
-    assert api.http.get("/flows", params={"bridge": "br-a"}).json() == [view.model_dump(mode="json")]
+    unstructured = view.model_dump(mode="json", exclude={"match_fields", "action_list"})
+    assert api.http.get("/flows", params={"bridge": "br-a"}).json() == [unstructured]
     problem(api.http.get("/flows", params={"bridge": "br-z"}), 404)
     problem(api.http.get("/flows", params={"bridge": "br-a", "source": "guessed"}), 422)
     problem(api.http.get("/flows", params={"fields": "tabel"}), 400)

@@ -61,6 +61,12 @@ def test_every_route_refuses_an_unknown_field(root: httpx.Client) -> None:
         url, body = valid_request(root, call)
         body = [body[0] | {"nonsense": 1}] if isinstance(body, list) else (body or {}) | {"nonsense": 1}
         answer = root.request(call.method, url, json=body)
+        if call.path.startswith("/stats") and call.method != "GET":
+            # These routes refuse every write with 405, and a bad filter with 400 as Ryu does.
+            is_filter = url.path == "/stats/flow/1" and call.method == "POST"
+            assert answer.status_code == (400 if is_filter else 405), call
+            assert not is_filter or "'nonsense'" in answer.json()["detail"]
+            continue
         assert answer.status_code == 422, call
         if call.method != "HEAD":
             assert answer.json()["detail"].endswith("has no field 'nonsense'"), call

@@ -99,6 +99,11 @@ OF_NOTHING = {
     "in the settings",
     "after the change of this host's name: %s",
     "cannot save the name of this host in %s: %s. Do not change the system's host name for now",
+    "cannot read the NAT connections of host %s: %s",
+    "cannot read the earlier events from %s: %s",
+    "cannot save the events in %s, so a restart would lose the latest ones: %s",
+    "no gateway is handed over, because systemd does not say whether the host stops: %s",
+    "cannot read %s, so this host may take its gateways back at once",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

@@ -45,6 +45,7 @@ GROUPS: Final = {
     "cluster": ("cluster", "status"),
     "db": ("db", "status"),
     "pki": ("pki", "show"),
+    "app": None,
     "import": None,
     "service": None,
 }
