@@ -76,11 +76,13 @@ from vswitchctl.pipeline.tables import (
 )
 
 # The flow priorities in the NAT tables.
+# - `EXHAUSTED` is for new connections for which source NAT found no free port.
 # - `UNTRANSLATED` is for packets that conntrack did not translate.
 # - `REPLIES` is for replies from the servers behind port forwards.
 # - `TO_OUTER` is for packets to a router's outside address.
 # - `SINGLE` is for NAT rules that match one address or port.
 # - `ANY` is for a router's remaining packets.
+EXHAUSTED = 120
 UNTRANSLATED = 110
 REPLIES = 110
 TO_OUTER = 100
@@ -114,6 +116,7 @@ NO_TRANSLATION = (0, 0xC0)
 Both flags are checked, because the kernel and userspace datapaths set different flags for a reply.
 """
 
+_NEW_WITHOUT_TRANSLATION = (0x01, 0xC1)  # +new-snat-dnat
 _ONE_ADDRESS = 0xFFFFFFFF
 _OF_ROUTER: Match = {ROUTER: Var("router"), **IPV4}
 
@@ -138,7 +141,9 @@ _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_
 # Match only new connections, so that invalid packets are not counted.
 # Counting NAT failures needs the userspace datapath (conn_not_found in lib/conntrack.c).
 # The kernel drops a packet as soon as NAT fails (ovs_ct_commit in net/openvswitch/conntrack.c).
-_OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
+_OUT_EXHAUSTED = Template(
+    NAT_OUT_DONE, EXHAUSTED, {ROUTER: Var("router"), f.CT_STATE: _NEW_WITHOUT_TRANSLATION}
+)
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
 _TO_NEXT_HOP = {
@@ -257,8 +262,8 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
     for address, length in router.prefixes:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
-        shared = length == 32 and address not in router.single
-        priority = SHARED_WITH_GATEWAY if shared else OUTER
+        is_gateway_address = length == 32 and address not in router.single
+        priority = SHARED_WITH_GATEWAY if is_gateway_address else OUTER
         mac = _translating_host_mac(router, address, length)
         # If a different host performs NAT for the destination address, relay the packet to that host.
         if mac and router.hops:
@@ -298,6 +303,7 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
     for forward in router.forwards:
         source, _ = PORT_FIELDS[forward.protocol]
         for (value, mask), (address, port) in product(forward.ports, forward.targets):
+            # A target with port 0 listens on the same ports as the outside address.
             inner = (port, 0xFFFF) if port else (value, mask)
             key = forward.protocol, address, *inner
             if forward.protocol != f.PROTO_TCP or key in seen:

@@ -44,6 +44,9 @@ LATER_FRAGMENT = (3, 3)
 
 
 _FIRST_PASS = Bits(f.PKT_MARK, 0, 1, "pkt_mark")
+_IN_FIRST_PASS = (1, 1)  # These two are values and masks for pkt_mark.
+_IN_SECOND_PASS = (0, 1)
+_ORIGINAL_DIRECTION = (0x20, 0x3C)  # This is the ct_state +trk-rel-rpl-inv.
 _UDP: Match = {**IPV4, f.IP_PROTO: f.PROTO_UDP}
 
 
@@ -65,14 +68,15 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     look_up = [ct_clear(), ct(ZONE, table=NAT_IN_DONE, translate=translate_as_before())]
     later: Match = {**udp, f.IP_FRAG: LATER_FRAGMENT}
     hold = [load(_FIRST_PASS, 0), *look_up]
-    yield flow(NAT_FRAGMENTS, HOLD, {**later, f.PKT_MARK: (1, 1)}, hold, cookie=uncounted)
-    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**udp, f.PKT_MARK: (1, 1)}, cookie=uncounted)
-    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
+    # Only later fragments continue in the first pass, and only the first fragment in the second pass.
+    yield flow(NAT_FRAGMENTS, HOLD, {**later, f.PKT_MARK: _IN_FIRST_PASS}, hold, cookie=uncounted)
+    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**udp, f.PKT_MARK: _IN_FIRST_PASS}, cookie=uncounted)
+    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: _IN_SECOND_PASS}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
     # Exclude replies and related packets from port forwarding.
     # Conntrack reports the request's UDP ports even for a reply, so matching ports is not enough.
-    original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
+    original: Match = {**udp, f.CT_STATE: _ORIGINAL_DIRECTION, f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)
         actions = [*load_share(forward, f.CT_TP_SRC), ct_clear(), send_to_target(forward)]

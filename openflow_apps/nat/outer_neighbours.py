@@ -201,6 +201,6 @@ def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:
     gateway = packet.register(_GATEWAY_ADDRESS)
     neighbour = packet.register(_NEIGHBOUR_ADDRESS)
     if neighbour != gateway and len(packet.data) >= ETHERNET:
-        gateway_mac = packet.data[6:12]
+        gateway_mac = packet.data[6:12]  # The router has already set the source MAC address.
         frame = build_address_request(gateway_mac, gateway.to_bytes(4), neighbour.to_bytes(4))
         yield continue_in(FLOOD, frame, {NETWORK: packet.register(NETWORK)})

@@ -61,6 +61,7 @@ def _without_more_fragments(frame: bytes) -> bytes:
     changed = bytearray(frame)
     changed[_FLAGS] ^= _MORE_FRAGMENTS
     old_checksum = int.from_bytes(frame[_CHECKSUM : _CHECKSUM + 2])
+    # The checksum is the complement of a sum of 16-bit words, so it grows by the value of the cleared bit.
     checksum = (old_checksum + (_MORE_FRAGMENTS << 8)) % 0xFFFF
     changed[_CHECKSUM : _CHECKSUM + 2] = checksum.to_bytes(2)
     return bytes(changed)

@@ -86,14 +86,14 @@ def _keeps_port(target: tuple[int, int], helper: Helper) -> bool:
     The userspace datapath recognises FTP and TFTP by port number (get_alg_ctl_type in lib/conntrack.c).
     """
     _, port = target
-    return port in (0, helper.port)
+    return port in (0, helper.port)  # Port 0 means that the target keeps the outside port.
 
 
 def _needs_helper(forward: ForwardNat, helper: Helper) -> bool:
     """Check whether a port forward carries the helper's control connections to at least one target."""
     if PROTOCOL_NUMBERS[helper.protocol] != forward.protocol:
         return False
-    if not any(helper.port & mask == value for value, mask in forward.ports):
+    if not any((helper.port & mask) == value for value, mask in forward.ports):
         return False
     return any(_keeps_port(target, helper) for target in forward.targets)
 
@@ -103,17 +103,17 @@ def port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]
     mark = cookie(router.owner, FORWARD_RULE + forward.number)
     source, destination = PORT_FIELDS[forward.protocol]
     match: Match = {ROUTER: router.router, **IPV4, f.IP_PROTO: forward.protocol, f.IPV4_DST: forward.address}
-    share = load_share(forward, source)
-    actions = [*share, ct_clear(), load(ZONE, router.zone), send_to_target(forward)]
+    share_actions = load_share(forward, source)
+    actions = [*share_actions, ct_clear(), load(ZONE, router.zone), send_to_target(forward)]
     for ports in forward.ports:
         yield flow(NAT_IN, FORWARD, {**match, destination: ports}, actions, cookie=mark)
     helpers = [helper for helper in available_helpers(router) if _needs_helper(forward, helper)]
     for helper in helpers:
-        commit = [*share, send_to_target(forward, helper)]
+        commit = [*share_actions, send_to_target(forward, helper)]
         look_up, opening = helper_templates(INBOUND, FORWARD, match, helper, commit)
         yield look_up(mark, zone=router.zone)
         yield opening(mark)
-    if share:
+    if share_actions:
         yield from _target_flows(router, forward, helpers, mark)
 
 

@@ -202,7 +202,7 @@ def _echo_reply_template(version: int) -> Template:
 
 
 ANSWER_PING = {version: _echo_reply_template(version) for version in _IP}
-_OWN = {
+_DROP_TO_GATEWAY = {
     version: Template(ROUTE, OWN, {ROUTER: Var("router"), f.ETH_TYPE: ip, _DST[version]: Var("address")})
     for version, ip in _IP.items()
 }
@@ -264,7 +264,7 @@ def _send_icmp_error(
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     source = b"".join(packet.register(word).to_bytes(4, "big") for word in words)
     kind, code = kinds[version]
-    gateway_mac = packet.data[:6]
+    gateway_mac = packet.data[:6]  # The packet was addressed to the gateway.
     reply = icmp_error(packet.data, kind, code, gateway_mac, source, mtu)
     if reply is not None:
         yield continue_in(OUTPUT, reply, {NETWORK: packet.register(NETWORK), OUT_PORT: packet.in_port})
@@ -301,9 +301,10 @@ def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int
             yield _SOLICITED(mark, network=network.tag, address=address, mac=network.mac)
             yield _NO_SOURCE(mark, network=network.tag, address=address)
         yield ANSWER_PING[version](mark, router=router, address=address)
-        yield _OWN[version](mark, router=router, address=address)
+        yield _DROP_TO_GATEWAY[version](mark, router=router, address=address)
     # If a gateway has several IPv4 or IPv6 addresses, it sends ICMP errors from the first address.
-    for version, address in dict(reversed(network.gateways)).items():
+    first_addresses = dict(reversed(network.gateways))
+    for version, address in first_addresses.items():
         words = address_words(GATEWAY_WORDS, version, address)
         yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
         yield _EXPIRED[version](mark, network=network.tag, **words)
@@ -332,14 +333,14 @@ def _enter_network(tag: int, gateway: int) -> list[Action]:
 
 
 def _route_flows(
-    mtu: int, prefix: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
+    mtu: int, priority_and_match: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
 ) -> Iterator[Flow]:
     """Yield the flows of one route.
 
     The first flow compares the packet's length with the MTU, and the second flow forwards the packet. If
     `mtu` is 0, the length check is omitted.
     """
-    priority, match = prefix
+    priority, match = priority_and_match
     if mtu:
         check_length = [load(NEXT_MTU, mtu), check_pkt_larger(mtu + ETHERNET, TOO_LARGE)]
         yield flow(ROUTE, priority, match, check_length, MTU, cookie=mark)
@@ -349,11 +350,13 @@ def _route_flows(
 def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
     for network in router.networks:
         for version, prefix in network.subnets:
-            prefix_match = _match_prefix(router.number, version, prefix)
+            priority_and_match = _match_prefix(router.number, version, prefix)
             actions = _enter_network(network.tag, network.mac)
-            yield from _route_flows(network.mtu, prefix_match, actions, NEIGHBOUR, cookie(network.owner))
+            yield from _route_flows(
+                network.mtu, priority_and_match, actions, NEIGHBOUR, cookie(network.owner)
+            )
     for route in router.routes:
-        prefix_match = _match_prefix(router.number, route.version, route.prefix)
+        priority_and_match = _match_prefix(router.number, route.version, route.prefix)
         actions = _enter_network(route.tag, route.gateway)
         if route.floating:
             actions = [*actions, *load_virtual_ip(route.version, route.floating)]
@@ -362,7 +365,7 @@ def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
             actions = [*actions, set_field(f.ETH_DST, route.mac)]
             next_table = L2_LOOKUP
         yield from _route_flows(
-            route.mtu, prefix_match, actions, next_table, cookie(router.owner, route.number)
+            route.mtu, priority_and_match, actions, next_table, cookie(router.owner, route.number)
         )
 
 

@@ -56,6 +56,7 @@ LEARN_FROM_REPLY = 121
 LEARN_FROM_OTHER = 120
 
 
+# The number of 32-bit registers that an address of each IP version needs.
 _WORDS = {4: 1, 6: 4}
 
 _NEXT_HOP = {
@@ -142,10 +143,10 @@ _LEARNING_TEMPLATES = {
 _NO_TARGET = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 0})
 
 
-def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
+def learning_flows(hop: NextHop, reply_template: Template) -> Iterator[Flow]:
     """Yield the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    `asked` is the template of the flow that replies to the next hop's ARP requests.
+    `reply_template` builds the flow that replies to the next hop's ARP requests.
     """
     mark = cookie(hop.owner)
     variables = _template_variables(hop)
@@ -156,16 +157,16 @@ def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
     if hop.version == 6:
         yield _NO_TARGET(mark, port=hop.ofport, network=hop.tag, address=hop.address)
     else:
-        yield asked(mark, **variables, gateway_mac=gateway_mac, gateway=address)
+        yield reply_template(mark, **variables, gateway_mac=gateway_mac, gateway=address)
 
 
-def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
+def nat_address_learning_flow(hop: NextHop, reply_template: Template, address: int, mark: int) -> Flow:
     """Return the flow that replies to a next hop's ARP requests for the NAT address `address`.
 
     The flow also learns the next hop's MAC address from the request.
     """
     _, gateway_mac = hop.gateway
-    return asked(mark, **_template_variables(hop), gateway_mac=gateway_mac, gateway=address)
+    return reply_template(mark, **_template_variables(hop), gateway_mac=gateway_mac, gateway=address)
 
 
 def reply_flow(hop: NextHop) -> Flow:
@@ -222,7 +223,7 @@ def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     version = version_of(packet.data)
     if version is None:
         return
-    gateway_mac = packet.data[6:12]
+    gateway_mac = packet.data[6:12]  # The router has already set the source MAC address.
     gateway = _read_address(packet, GATEWAY_WORDS, version)
     target = _read_address(packet, NEXT_HOP_WORDS, version)
     registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.register(OUT_PORT)}

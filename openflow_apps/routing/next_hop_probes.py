@@ -76,5 +76,5 @@ def request(probe: NextHopProbe) -> PacketOut:
     address, mac = probe.gateway
     frame = build_address_request(mac.to_bytes(6), address.to_bytes(size), probe.address.to_bytes(size))
     if probe.mac:
-        frame = probe.mac.to_bytes(6) + frame[6:]
+        frame = probe.mac.to_bytes(6) + frame[6:]  # Replace the destination MAC address.
     return continue_in(OUTPUT if probe.end else FLOOD, frame, {NETWORK: probe.tag, OUT_PORT: probe.ofport})

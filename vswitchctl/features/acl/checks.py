@@ -53,10 +53,10 @@ def _check_group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
         if tenant is not None:
             tenants.setdefault(tenant, end)
     if len(tenants) > 1:
-        (first, a), (second, b) = list(tenants.items())[:2]
+        (first, first_end), (second, second_end) = list(tenants.items())[:2]
         message = (
-            f"the group mixes tenants: member '{a}' belongs to tenant '{first}', but member '{b}' belongs "
-            f"to tenant '{second}'"
+            f"the group mixes tenants: member '{first_end}' belongs to tenant '{first}', but member "
+            f"'{second_end}' belongs to tenant '{second}'"
         )
         yield Issue((*path, "members"), message, "create a separate group for each tenant")
 
@@ -152,6 +152,7 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
         yield from _users_of_changed_acls(subject, subject.changed_policy)
         return
     nodes = subject.topology.nodes
+    # Try one interface of each kind first, and check every interface only for the kinds that have issues.
     trial_subject = Subject(subject.topology, subject.broken)
     invalid_keys = set()
     for placed in _find_representatives(subject.topology):

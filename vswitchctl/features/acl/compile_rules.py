@@ -67,6 +67,7 @@ class _CachedSet(NamedTuple):
 
     def holds(self, made_of: tuple[object, ...], topology: Topology) -> bool:
         """Check whether the cached rule set is still valid, which is the case if no input has changed."""
+        # Compare the ID and the sequence numbers by value, and the large ACL definitions by identity.
         return (
             self.made_of[:2] == made_of[:2]
             and same(self.made_of[2:], made_of[2:])
@@ -233,8 +234,8 @@ def _peer_terms(topology: Topology, peer: Peer, *, denies: bool) -> Iterator[Add
             address_term(address_range(text)) for text in subnets_not_outside(topology, denies=denies)
         ]
         for version in ADDRESS_BITS:
-            own = [term for term in excluded if term.family == version]
-            yield from _terms_without(AddressTerm(version, 0, 0), own)
+            excluded_of_version = [term for term in excluded if term.family == version]
+            yield from _terms_without(AddressTerm(version, 0, 0), excluded_of_version)
     for pattern in peer.dns or ():
         yield AddressTerm(OF_DNS_NAME, name_number(pattern), WHOLE_NUMBER)
     for end in peer_ends(topology, peer):
@@ -246,10 +247,11 @@ def _terms_without(whole: AddressTerm, excluded: list[AddressTerm]) -> Iterator[
     if not excluded:
         yield whole
     elif all(term.mask != whole.mask for term in excluded):
+        # No excluded prefix is `whole` itself, so split it into halves at its first host bit.
         bit = 1 << (ADDRESS_BITS[whole.family] - whole.mask.bit_count() - 1)
         for value in (0, bit):
             half = AddressTerm(whole.family, whole.value | value, whole.mask | bit)
-            yield from _terms_without(half, [term for term in excluded if term.value & bit == value])
+            yield from _terms_without(half, [term for term in excluded if (term.value & bit) == value])
 
 
 def _endpoint_terms(topology: Topology, end: str) -> Iterator[AddressTerm]:
@@ -271,8 +273,8 @@ def _link_local_terms(topology: Topology, peer: Peer, tags: Mapping[str, int]) -
     for end in peer_ends(topology, peer):
         interface = topology.interface(end)
         if interface is not None:
-            own = [topology.endpoint_mac(end)] if interface.ip else []
-            for mac in (*own, *(pair.mac for pair in interface.allowed if pair.mac)):
+            own_macs = [topology.endpoint_mac(end)] if interface.ip else []
+            for mac in (*own_macs, *(pair.mac for pair in interface.allowed if pair.mac)):
                 yield AddressTerm(LINK_LOCAL_OF_MAC, mac_number(mac), WHOLE_MAC)
 
 
@@ -291,8 +293,8 @@ def remove_covered_terms(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
         inside = (
             last is not None
             and last.family == term.family
-            and last.mask & term.mask == last.mask
-            and term.value & last.mask == last.value
+            and (last.mask & term.mask) == last.mask
+            and (term.value & last.mask) == last.value
         )
         if not inside:
             outermost.append(term)

@@ -117,15 +117,16 @@ def _find_acl_uses(topology: Topology) -> list[tuple[str | None, str]]:
 
     On each bridge, interfaces share their flows only if they have identical lists of ACLs.
     """
-    most = MAX_ACL_FLOWS // MAX_FLOWS_PER_ACL
+    always_fitting = MAX_ACL_FLOWS // MAX_FLOWS_PER_ACL
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
-    if sum(len(interface.acls) for interface in filtered.values()) <= most:
+    if sum(len(interface.acls) for interface in filtered.values()) <= always_fitting:
         return []
     attached = wires(topology).attached
     hosts = placement(topology)
     lists = {(attached.get(nic.network, {}).get(end, ""), nic.acls) for end, nic in filtered.items()}
     uses = [(hosts.get(bridge), name) for bridge, names in sorted(lists) for name in names]
-    return uses if max(Counter(host for host, _ in uses).values()) > most else []
+    copies_by_host = Counter(host for host, _ in uses)
+    return uses if max(copies_by_host.values()) > always_fitting else []
 
 
 def _measure_acls(topology: Topology) -> Usage:
@@ -139,7 +140,8 @@ def _measure_acls(topology: Topology) -> Usage:
     for host, name in uses:
         host_flows[host] += costs[name]
         acl_flows[name] += costs[name]
-    return Usage(max(host_flows.values()), ("acls", acl_flows.most_common(1)[0][0]))
+    largest_acl, _ = acl_flows.most_common(1)[0]
+    return Usage(max(host_flows.values()), ("acls", largest_acl))
 
 
 _BUDGET = EntityBudget(

@@ -29,7 +29,7 @@ from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends
 MAX_PEERS: Final = 20_000
 """The search does not start with more different peers, because their bits take quadratic memory."""
 
-_EVERY_PEER: Final = -1
+_EVERY_PEER: Final = -1  # All bits are set, as for a packet that matches every peer.
 
 BASE_STEPS: Final = 200_000
 STEPS_PER_RULE: Final = 50
@@ -83,28 +83,28 @@ class _Search:
         hiding = set()
         seen = set[tuple[int, int]]()
         for version, bits in self._list_remotes(entry, rule.peer, filters):
-            some = entry.services & OF_VERSION[version]
-            if some and (version, bits) not in seen:
+            services = entry.services & OF_VERSION[version]
+            if services and (version, bits) not in seen:
                 seen.add((version, bits))
-                covering = self._cover(entry, filters, bits, some)
+                covering = self._cover(entry, filters, bits, services)
                 if not covering:
                     return covering
                 hiding |= covering
         return hiding
 
-    def _cover(self, entry: Entry, filters: Sequence[Filter], bits: int, some: Ranges) -> set[RuleId]:
+    def _cover(self, entry: Entry, filters: Sequence[Filter], bits: int, services: Ranges) -> set[RuleId]:
         """Return the rules that decide some services for a peer, or nothing if `entry` is among them."""
         covering = set[RuleId]()
         # The last service shows at once that a range extends the earlier ones.
-        if _first_entry(filters, bits, some.edges[-1] - 1) is entry:
+        if _first_entry(filters, bits, services.edges[-1] - 1) is entry:
             return covering
-        while some:
-            self._work.spend(1 + len(filters) // 4 + len(some.edges) // 64)
-            first = _first_entry(filters, bits, some.edges[0])
+        while services:
+            self._work.spend(1 + len(filters) // 4 + len(services.edges) // 64)
+            first = _first_entry(filters, bits, services.edges[0])
             if first is entry:
                 return set()
             covering.add(RuleId(first.acl, first.number - 1))
-            some -= first.services
+            services -= first.services
         return covering
 
     def _list_remotes(self, entry: Entry, peer: Peer, filters: Sequence[Filter]) -> Iterator[tuple[int, int]]:
@@ -133,7 +133,8 @@ class _Search:
             yield LINK_LOCAL, policy.link_local_bits(peer.network)
         for label, network, possible in _list_members(self._topology, peer):
             self._work.spend()
-            identity = policy.label_bits(label) | (entry.bits & -entry.bits)
+            lowest_peer_bit = entry.bits & -entry.bits
+            identity = policy.label_bits(label) | lowest_peer_bit
             yield possible, identity
             if not entry.allows:
                 yield LINK_LOCAL, identity << 1 | policy.link_local_bits(network)
@@ -196,7 +197,8 @@ def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> It
             for entry in search.list_entries(acl):
                 rule_id = RuleId(acl, entry.number - 1)
                 hiding = search.hiding_rules(entry, ())
-                if not hiding and () not in predecessors[acl]:
+                is_first_in_a_list = () in predecessors[acl]
+                if not hiding and not is_first_in_a_list:
                     hiding = _hiding_in_all_lists(search, entry, predecessors[acl])
                 if hiding:
                     yield HiddenRule(rule_id, tuple(sorted(hiding)))

@@ -89,6 +89,7 @@ class AclLog:
         self._clock = clock
         self._intent: Intent | None = None
         self._rules: dict[int, _LoggingRule] = {}
+        # There is one bucket for each rule cookie, packet-in share and tenant.
         self._rates: dict[tuple[int, bytes, str], _TokenBucket] = {}
         self.journal = journal or Journal()
         self._last_line = 0

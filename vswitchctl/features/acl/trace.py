@@ -87,10 +87,12 @@ def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: boo
     is_dropped = number == context.dropping_step
     if is_dropped and is_blocked(context.walk.steps[number].cookie):
         return context.drop_stage(kind, number, cause)
-    if cause is not None and Section.ACLS.has(cause[0].entity) and cause[1]:
-        verdict = context.decision.verdict if is_dropped else "allowed"
-        acl = Section.ACLS.name_of(cause[0].entity) + context.line(cause)
-        return context.stage_at(kind, number, f"{verdict} by rule {cause[1]} of ACL {acl} on {end}", cause)
+    if cause is not None:
+        flow_owner, rule = cause
+        if Section.ACLS.has(flow_owner.entity) and rule:
+            verdict = context.decision.verdict if is_dropped else "allowed"
+            acl = Section.ACLS.name_of(flow_owner.entity) + context.line(cause)
+            return context.stage_at(kind, number, f"{verdict} by rule {rule} of ACL {acl} on {end}", cause)
     interface = context.topology.interface(end)
     if not rules and not is_dropped:
         is_exempt = interface is not None and interface.acls and context.walk.steps[number].priority
@@ -151,15 +153,20 @@ def _explain_drop(drop: Drop) -> Decision:
     rejects = walk.steps[last].table in COMMIT_TABLES and any(map(_REJECTS.search, actions))
     cause = origins.owner(step)
     verdict: Verdict = "blocked"
-    if cause and Section.ACLS.has(cause[0].entity) and cause[1]:
-        verdict = "rejected" if rejects else "blocked"
-        return Decision(verdict, f"{verdict} by {origins.rule_words(*cause)}", number)
+    if cause:
+        flow_owner, rule = cause
+        if Section.ACLS.has(flow_owner.entity) and rule:
+            verdict = "rejected" if rejects else "blocked"
+            return Decision(verdict, f"{verdict} by {origins.rule_words(flow_owner, rule)}", number)
     earlier_steps = path[: path.index(number)]
     conntrack_steps = [index for index in earlier_steps if walk.steps[index].table in CT_TABLES]
     guarded = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
     guarded = guarded or origins.names.guarded(step.bridge, walk.zone)
-    end = split_entity(guarded[0].entity).name if guarded else step.bridge
-    line = origins.line(guarded[0]) if guarded else ""
+    end, line = step.bridge, ""
+    if guarded:
+        interface_owner, _ = guarded
+        end = split_entity(interface_owner.entity).name
+        line = origins.line(interface_owner)
     direction = "outbound" if step.table == ACL_FROM.id else "inbound"
     if not _is_unmatched(step):
         state = match_words(step.match, origins.names.of_bridge(step.bridge))

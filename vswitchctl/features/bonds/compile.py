@@ -64,7 +64,10 @@ def _attach_bond(builder: WiringBuilder, uplink: UplinkAttachment) -> bool:
 @step(host_wiring)
 def _bond_switches(wiring: Wiring) -> list[Switch]:
     names = (key.bridge for key in wiring.bonds.values())
-    return [Switch(name, wiring.ovs.bridges[name].owner, (), (), (), bond=True) for name in names]
+    return [
+        Switch(name, wiring.ovs.bridges[name].owner, ports=(), macs=(), networks=(), bond=True)
+        for name in names
+    ]
 
 
 HOOKS = CompileHooks(attach_uplink=_attach_bond, extra_switches=_bond_switches)

@@ -57,7 +57,9 @@ class LacpNegotiations(Watcher):
                     if not member.up or member.partner is None:
                         continue
                     if member.partner:
-                        up_since[key, member.name] = -inf
+                        up_since[
+                            key, member.name
+                        ] = -inf  # The member has a partner, so its grace period is over.
                     else:
                         up_since[key, member.name] = self._up_since.get((key, member.name), now)
             self._up_since = up_since
@@ -65,7 +67,8 @@ class LacpNegotiations(Watcher):
     def is_negotiating(self, bond: PortKey, member: str) -> bool:
         """Check whether a bond member came up so recently that it may still find its LACP partner."""
         with self._lock:
-            return time.monotonic() < self._up_since.get((bond, member), inf) + NEGOTIATION_TIMEOUT
+            up_since = self._up_since.get((bond, member), inf)  # An unrecorded member has just come up.
+            return time.monotonic() < up_since + NEGOTIATION_TIMEOUT
 
 
 def judge_bond(

@@ -20,6 +20,7 @@ def _member_rows(last: Pass, _health: Sequence[HealthView]) -> list[Row]:
         if key not in ports:
             continue
         for member in bond.members:
+            # `partner` is None if the bond does not use LACP.
             works = member.up and member.partner is not False
             rows.append(((*ports[key].owner, member.name), float(works)))
     return rows

@@ -24,7 +24,7 @@ from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.topology.queries.number_holders import holder_of
 
 FIRST_CLIENT_PORT: Final = 32768
-"""The ports tell the switch which side began a connection that it has not seen. See `CLIENT_PORTS`."""
+"""If the switch missed the start of a connection, it takes a port from this number up for the client's."""
 
 MAX_PATHS: Final = 200
 """A host decides at most this many combinations of a client, a server and a port."""
@@ -135,7 +135,11 @@ class Verdicts:
         return self._kept[user]
 
     def _check_rules(self, connections: Sequence[OpenConnection]) -> None:
-        """Cut each connection whose every reading the new ACLs of one of its interfaces deny."""
+        """Cut each connection that the new ACLs of one of its interfaces deny.
+
+        If the interface loses its conntrack entries, the switch must guess which side began the connection.
+        Each possible guess is a reading, and the connection is cut only if all readings are denied.
+        """
         zones: dict[str, int] = {}
         questions: list[tuple[OpenConnection, list[Connection]]] = []
         for connection in connections:
@@ -208,7 +212,8 @@ def _guessed_readings(sockets: Sockets, zone: int, mark: int) -> list[Connection
     as_opened = Connection(sockets.protocol, forward, backward, zone, mark=mark)
     as_reversed = Connection(sockets.protocol, backward, forward, zone, mark=mark ^ FROM_PORT)
     is_high_client = sockets.source_port >= FIRST_CLIENT_PORT
-    if sockets.protocol != "tcp" or is_high_client == (sockets.destination_port >= FIRST_CLIENT_PORT):
+    is_high_server = sockets.destination_port >= FIRST_CLIENT_PORT
+    if sockets.protocol != "tcp" or is_high_client == is_high_server:
         return [as_opened, as_reversed]
     return [as_opened if is_high_client else as_reversed]
 

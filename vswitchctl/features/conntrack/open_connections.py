@@ -75,6 +75,7 @@ class _Peers:
             self._routed.update(dict.fromkeys(reached, reached))
 
     def find(self, end: str, address: str) -> str:
+        """Search the network of `end` first, and then the routed networks. Return '' if none has it."""
         network = self._interfaces[end].network
         candidates = self._by_address.get(address, ())
         for networks in ((network,), self._routed.get(network, ())):
@@ -138,9 +139,13 @@ class OpenConnections:
             seen = _sockets(entry.protocol, entry.original)
             sockets = behind_nat.get(seen, seen)
             if entry.mark & FROM_PORT:
-                yield OpenConnection(entry, sockets, end, peers.find(end, sockets.destination), end)
+                yield OpenConnection(
+                    entry, sockets, client=end, server=peers.find(end, sockets.destination), end=end
+                )
             else:
-                yield OpenConnection(entry, sockets, peers.find(end, sockets.source), end, end)
+                yield OpenConnection(
+                    entry, sockets, client=peers.find(end, sockets.source), server=end, end=end
+                )
 
     def _is_live(self, entry: Connection) -> bool:
         is_blocked = entry.zone in self._ends and entry.mark & (ENDED | ASKED)

@@ -80,13 +80,15 @@ class Translations(NamedTuple):
         may_use_pool = control_port is not None or "dst" not in connection.translated
         # If a server's packet has restored the lost entry of a forward, the entry looks like an outbound one.
         if may_use_pool and port != inner_port:
-            may_use_pool = not _forwards(self.former, connection.protocol, address, inside_address, ports[:1])
+            may_use_pool = not _is_forwarded(
+                self.former, connection.protocol, address, inside_address, [(port, inner_port)]
+            )
         if may_use_pool and address in (self.pool or ()) and inside_address not in self.floating.values():
             return True
-        return _forwards(self.forwards, connection.protocol, address, inside_address, ports)
+        return _is_forwarded(self.forwards, connection.protocol, address, inside_address, ports)
 
 
-def _forwards(
+def _is_forwarded(
     forwards: Iterable[_Forward], protocol: str, outer: int, inner: int, ports: Sequence[tuple[int, int]]
 ) -> bool:
     """Check whether a forward translates between two addresses, with one of the (outer, inner) ports."""
@@ -103,7 +105,7 @@ def _control_port(connection: Connection) -> int | None:
 
     NAT rules do not list data ports, so the caller checks the control port against the rules instead.
     """
-    if connection.mark >> HELPER_MARK_BIT & 1:
+    if connection.mark & (1 << HELPER_MARK_BIT):
         for helper in HELPERS:
             if helper.protocol == connection.protocol and helper.port != connection.original.destination_port:
                 return helper.port

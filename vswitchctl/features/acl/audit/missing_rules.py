@@ -87,11 +87,14 @@ class CurrentRules:
         match = self._first_match(service, address)
         if match is not None and match.rule.action == "allow":
             return []
+        # An SCTP rule cannot be stateful, and a stateful rule cannot precede a stateless one.
         if service.protocol != "sctp" and (match is None or match.rule.stateful):
             # The ACL must already have a rule in this direction. Otherwise, the new rule would turn on
             # default deny for other interfaces that use the ACL.
             acl, position, _ = match or self._rules[service.direction][-1]
-            return [(Place(acl, position + (match is None), True, _describe_specific(match)), service)]
+            if match is None:
+                position += 1  # No rule denies the traffic, so the new rule follows the last one.
+            return [(Place(acl, position, stateful=True, overrides=_describe_specific(match)), service)]
         missing = self._for_untracked(service, address)
         reply_port: int | str | None = CLIENT_PORTS if service.protocol in PORT_PROTOCOLS else None
         if service.protocol in ICMP_PROTOCOLS:
@@ -109,7 +112,8 @@ class CurrentRules:
         if entry.kind == "invalid":
             return None if missing else []
         rules = (rule for _, _, rule in self._rules[reply.direction])
-        return missing if any(not rule.stateful and rule.action != "allow" for rule in rules) else []
+        has_stateless_denial = any(not rule.stateful and rule.action != "allow" for rule in rules)
+        return missing if has_stateless_denial else []
 
     def _for_untracked(self, service: Service, address: str) -> MissingRules:
         """Return the stateless rule that packets need if conntrack does not know their connection."""
@@ -118,7 +122,7 @@ class CurrentRules:
         if is_allowed or not self.covers(service.direction):
             return []
         acl, position, _ = self._rules[service.direction][0]
-        return [(Place(acl, position, False, _describe_specific(match)), service)]
+        return [(Place(acl, position, stateful=False, overrides=_describe_specific(match)), service)]
 
     def _first_match(self, service: Service, address: str) -> _PlacedRule | None:
         """Return the deciding rule. The record has no MAC addresses, so any deny rule for a MAC may apply."""

@@ -50,7 +50,7 @@ class PeerNames:
         self._names = {
             address: self._reference(ends[0]) for address, ends in owners.items() if len(ends) == 1
         }
-        self._sets = sorted(self._find_sets(), key=lambda named: -len(named.members))
+        self._sets = sorted(self._find_sets(), key=lambda named: len(named.members), reverse=True)
         self._network_of: dict[str, str] = {}
         for name in self._networks:
             for subnet in topology.networks[name].subnets:
@@ -67,8 +67,10 @@ class PeerNames:
         `wide` is true, each address stands for its network, and an address outside the networks for any peer.
         """
         if wide:
-            is_public = not addresses <= self._network_of.keys()
-            return {ip: Peer() if is_public else Peer(network=self._network_of[ip]) for ip in addresses}
+            has_outside_address = not addresses <= self._network_of.keys()
+            return {
+                ip: Peer() if has_outside_address else Peer(network=self._network_of[ip]) for ip in addresses
+            }
         peers: dict[str, Peer] = {}
         for peer, members in self._sets:
             if all(member & addresses for member in members):

@@ -144,6 +144,7 @@ class Recorder(Worker, Watcher):
                 holder = holder_of(stored.topology, Section.INTERFACES.id(end))
                 is_joined = isinstance(stored.topology.interface(end), JoinedInterface)
                 audited[record_cookie(name, end)] = holder, is_joined
+        # Forget deleted bridges, but only once the reconcile loop has applied every topology.
         if intent.keys() <= last_pass.outcomes.keys():
             self._bridges &= bridges.keys()
         for bridge in self._bridges & bridges.keys():
@@ -170,7 +171,7 @@ class Recorder(Worker, Watcher):
             identity = holder_of(stored.topology, Section.INTERFACES.id(record.interface)).identity
             if record.holder != identity:
                 self._unsaved.add(mark)
-                if record.holder:
+                if record.holder:  # A record of an older release has no holder, and is kept.
                     del self._records[mark]
                 record.holder = identity
 
@@ -182,6 +183,7 @@ class Recorder(Worker, Watcher):
             stored = intent.get(record.topology)
             interface = None if stored is None else stored.topology.interface(record.interface)
             last_read = max((reading.time for reading in record.readings.values()), default=0.0)
+            # A VM that joined its network through libvirt has no interface while it is away.
             may_return = stored and record.is_joined and time.time() - last_read < ABSENT_VM_TIMEOUT
             is_needed = may_return if interface is None else interface.audit
             if not is_needed:

@@ -51,11 +51,10 @@ def suggest_rules(
         _merge_needs(topology, covered.needs, names, dns_names, wide=wide),
         key=lambda new: (new.acl, new.position, "stateful" not in new.rule, new.text),
     )
+    portgroup = f"{interface.network}/{interface.portgroup}" if isinstance(interface, JoinedInterface) else ""
     return AclAuditView(
         **{**dict(record), "entries": entries},
-        portgroup=f"{interface.network}/{interface.portgroup}"
-        if isinstance(interface, JoinedInterface)
-        else "",
+        portgroup=portgroup,
         acls=interface.acls,
         limit=MAX_ENTRIES,
         missing_hosts=dict(missing_hosts),
@@ -105,18 +104,20 @@ def _merge_needs(
     topology: Topology, needs: Needs, names: PeerNames, dns_names: Mapping[str, str], *, wide: bool
 ) -> Iterator[SuggestedRuleView]:
     """Yield one rule for all ports that the same peer needs at the same place."""
-    with_names = {acl for acl in {place.acl for place, _ in needs} if _may_use_names(topology, acl)}
+    acls_with_names = {acl for acl in {place.acl for place, _ in needs} if _may_use_names(topology, acl)}
     merged = defaultdict[tuple[Place, Service, Peer], Counter[int | str | None]](Counter)
     for (place, service), counts in needs.items():
         may_widen = wide and place.stateful and not place.overrides
         has_port = service.protocol in PORT_PROTOCOLS and service.port != CLIENT_PORTS
-        shared = service._replace(port=None) if has_port else service
+        merged_service = service._replace(port=None) if has_port else service
         uses_dns = not counts.keys().isdisjoint(dns_names) and _may_use_dns(topology, place, service)
-        for address, named in names.cover(counts.keys(), wide=may_widen).items():
-            peer = named if place.acl in with_names or not named.named else Peer(cidr=address)
+        for address, proposed in names.cover(counts.keys(), wide=may_widen).items():
+            peer = proposed
+            if proposed.named and place.acl not in acls_with_names:
+                peer = Peer(cidr=address)
             if uses_dns and peer.cidr and address in dns_names:
                 peer = Peer(dns=(dns_names[address],))
-            merged[place, shared, peer][service.port] += counts[address]
+            merged[place, merged_service, peer][service.port] += counts[address]
     for (place, service, peer), ports in merged.items():
         rule = _build_rule(service, peer, (port for port in ports if port is not None))
         if not place.stateful:
@@ -139,9 +140,9 @@ def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dic
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
         bounds = (str(port).partition("-") for port in ports)
-        merged = Ranges.of((int(low), int(high or low) + 1) for low, _, high in bounds)
+        merged = Ranges.of((int(first), int(last or first) + 1) for first, _, last in bounds)
         ranges = [(start, stop - 1) for start, stop in merged.pairs()]
-        rule["ports"] = [low if low == high else f"{low}-{high}" for low, high in ranges]
+        rule["ports"] = [first if first == last else f"{first}-{last}" for first, last in ranges]
     elif service.port is not None:
         rule["icmp_type"] = service.port
     return rule
@@ -161,7 +162,7 @@ def _one_line(value: object) -> str:
     text = yaml.dump(
         [value], Dumper=_OneLineDumper, default_flow_style=True, sort_keys=False, width=sys.maxsize
     )
-    return text.strip()[1:-1]
+    return text.strip()[1:-1]  # Remove the brackets of the list that wraps the value.
 
 
 def _acl_lines(topology: Topology, suggestions: Sequence[SuggestedRuleView]) -> Iterator[str]:
