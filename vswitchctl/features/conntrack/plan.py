@@ -36,6 +36,7 @@ class _Risks:
     def __init__(self, before: Stored, after: Stored | None) -> None:
         self.rewiring = Rewiring(before, after)
         self.tightened = _find_tightened(self.rewiring)
+        # These interfaces lose their conntrack entries in the change.
         self.forgetful = set[str]()
         self.changes_nat = False
         self.abandoned = find_abandoned_networks(self.rewiring)
@@ -67,6 +68,7 @@ def _find_tightened(rewiring: Rewiring) -> set[str]:
     """Return the interfaces whose ACLs may deny more after the change."""
     old = rewiring.old
     new = rewiring.new
+    # Treat an ACL that only allows more as unchanged, by giving the old topology its new rules.
     loosened = {
         name: rules
         for name, rules in new.acls.items()
@@ -164,14 +166,16 @@ def _describe(
     for connection in connections:
         ends = tuple(filter(None, (connection.client, connection.server)))
         groups[_route(rewiring, connection), ends].append(connection)
-    for (route, ends), found in sorted(groups.items(), key=lambda group: (-len(group[1]), group[0])):
+    largest_first = sorted(sorted(groups), key=lambda key: len(groups[key]), reverse=True)
+    for route, ends in largest_first:
+        found = groups[route, ends]
         yield InterruptionView(
             kind=kind,
             endpoints=ends,
             hosts=(host,),
             route=route,
             count=len(found),
-            connections=tuple(CutConnection(**one.sockets._asdict()) for one in found),
+            connections=tuple(CutConnection(**connection.sockets._asdict()) for connection in found),
             message=describe_cut(kind, len(found), route),
         )
 

@@ -127,7 +127,10 @@ def find_revoked_connections(
         protocol = protocol_number(connection.protocol) or 0
         port = ends.destination_port
         if protocol in (ICMP, ICMPV6):
-            port = ends.icmp[1] if ends.icmp else ECHO[version_of(address)]
+            if ends.icmp:
+                _, port, _ = ends.icmp  # The rules take the ICMP type in place of a port.
+            else:
+                port = ECHO[version_of(address)]
         for by_mac in rulings.mac_identities:
             entry = rulings.find_rule(interface.acls, direction, peer, protocol, port, bits | by_mac)
             if entry is not None and entry.allows:
@@ -137,7 +140,7 @@ def find_revoked_connections(
     for connection in connections:
         end = ends.get(connection.zone)
         interface = None if end is None else topology.interface(end)
-        # The mark does not reach the expectations and the data connections of a helper.
+        # A blocked FTP or TFTP connection is checked again, because its data connections lack the mark.
         is_blocked = connection.mark & (ENDED | ASKED) and not connection.has_helper
         if interface is not None and not is_blocked and not may_be_allowed(interface, connection.opened):
             yield connection

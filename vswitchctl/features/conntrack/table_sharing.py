@@ -110,7 +110,9 @@ class LimitsOnDemand(StandingLimits):
         super().__init__(limits)
         self._is_shared = False
         self._is_crowded = False
+        # This has the connection count of each zone at the time when the limits began.
         self._earlier: Mapping[int, int] = {}
+        # This has the counts that the kernel still reports after the limits have ended.
         self._shrinking: dict[int, int] = {}
         self._next_census = 0.0
 

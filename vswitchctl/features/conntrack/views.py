@@ -192,4 +192,5 @@ def _topologies_by_datapath(names: HostNames) -> dict[str, set[str]]:
 
 def _sort_key(match: InterfaceConnection) -> tuple[object, ...]:
     _, user, connection = match
-    return user.stored.topology.name, user.end, connection.protocol, tuple(map(str, connection.original[:5]))
+    without_counters = connection.original[:5]
+    return user.stored.topology.name, user.end, connection.protocol, tuple(map(str, without_counters))

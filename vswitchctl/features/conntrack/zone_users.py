@@ -138,7 +138,7 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
     topologies = {stored.topology.name: stored for stored in _selected_topologies(names, query)}
     for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
         if text is not None:
-            find(text)
+            find(text)  # This raises NotFound for an unknown name.
     users = [
         ZoneUser(topologies[holder.owner.topology], holder.interface, zone)
         for zone, holder in names.zone_holders.items()

@@ -48,10 +48,10 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
     for acl in used:
         own_names = [name for name in names[acl] if f".{name}".endswith(f".{domain}")]
         if own_names:
-            own = own_names[0]
+            name = own_names[0]
             yield Issue(
                 path,
-                f"ACL '{acl}' allows the name {own}, but the names in {domain} belong to the endpoints of "
+                f"ACL '{acl}' allows the name {name}, but the names in {domain} belong to the endpoints of "
                 f"network '{network_name}', and a rule with 'dns' reaches only the outside",
                 "name such a peer with 'interface' or 'network'",
             )

@@ -60,11 +60,12 @@ def _network_views(
         return
     if rules is None:  # The last VM has left, and its new host may still ask for the answers.
         patterns = tuple({name for names in names_by_acl(topology).values() for name in names})
+        # Only the patterns and the closed subnets matter here, so the other fields are empty.
         rules = NameRules("", 0, patterns, False, False, closed_subnets(topology))
     closed = ClosedAddresses(rules.closed)
     now = time.monotonic()
     entries = Lookups(rules, lookups).items()
-    for pattern, lookup in sorted(entry for entry in entries if entry[0]):
+    for pattern, lookup in sorted((pattern, lookup) for pattern, lookup in entries if pattern):
         yield LearnedAddressView(
             host=host,
             topology=topology.name,

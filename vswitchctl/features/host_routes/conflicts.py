@@ -64,9 +64,9 @@ def host_prefixes(topology: Topology) -> list[HostPrefix]:
                 prefixes.append(HostPrefix(host, subnet, name, interface_id(name, device), "port"))
     for found in find_exits(topology):
         transits = tuple(transit.subnet for transit in found.transits)
-        for kind, some in (("transit", transits), ("public", found.public), ("local", found.unique_local)):
+        for kind, subnets in (("transit", transits), ("public", found.public), ("local", found.unique_local)):
             entity = Section.ROUTERS.id(found.router)
-            prefixes += [HostPrefix(found.host, prefix, found.uplink, entity, kind) for prefix in some]
+            prefixes += [HostPrefix(found.host, prefix, found.uplink, entity, kind) for prefix in subnets]
     return prefixes
 
 
@@ -93,6 +93,7 @@ def _is_harmless(taken: HostPrefix, route: ListedRoute, overlapping: Sequence[Li
         return True
     if route.to.prefixlen >= taken.prefix.prefixlen:
         return False
+    # A more specific route without a device, such as 'unreachable', marks the prefix as unused.
     for other in overlapping:
         is_between = route.to.prefixlen < other.to.prefixlen <= taken.prefix.prefixlen
         if is_between and other.table == route.table and not other.devices:

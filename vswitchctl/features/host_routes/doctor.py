@@ -12,7 +12,8 @@ from vswitchctl.model.views.doctor import FindingView
 
 def check_routes(host: RunningHost) -> Iterator[FindingView]:
     for name, stored in sorted(host.intent.items()):
-        here = [one for one in host_prefixes(stored.topology) if is_here(one.host, host.name, stored.home)]
+        prefixes = host_prefixes(stored.topology)
+        here = [taken for taken in prefixes if is_here(taken.host, host.name, stored.home)]
         # One finding for each prefix is enough, although a VPN may add hundreds of routes.
         for taken, conflict in {conflict.taken: conflict for conflict in find_conflicts(here)}.items():
             yield FindingView(

@@ -84,7 +84,7 @@ class DeviceMtus(HostSetting[str, Mtu]):
         for device, mtu in wanted.items():
             # A device that has just vanished needs no MTU.
             is_right = device not in sizes or sizes[device] == self._size_for(device, mtu, sizes[device])
-            observed[device] = mtu if is_right else Mtu(0)
+            observed[device] = mtu if is_right else Mtu(0)  # Size 0 differs from every wanted MTU.
         return observed
 
     def apply(self, difference: Mapping[str, Mtu | None], inputs: SettingInputs) -> dict[str, Problem]:
@@ -96,7 +96,7 @@ class DeviceMtus(HostSetting[str, Mtu]):
             sizes[device] = self._originals[device].size if mtu is None else self._size_for(device, mtu, size)
             if mtu is not None and mtu.foreign_domain:
                 raised[device] = _Original(_ifindex(device), size)
-        self._keep(raised | self._originals)
+        self._keep(raised | self._originals)  # An MTU that was saved earlier wins.
         failures = set_mtus(sizes)
         released = {device for device, mtu in difference.items() if mtu is None}
         self._keep({name: old for name, old in self._originals.items() if name not in released})

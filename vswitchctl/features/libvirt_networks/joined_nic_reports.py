@@ -91,17 +91,17 @@ class JoinedNicReporter(Worker, Watcher):
         joining = joining_nics(networks, domains, [stored.declared for stored in intent.values()])
         local_nics = {(nic.domain, nic.mac): nic for nic in joining}
         domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
-        find = NicLocator(self.host, records, arrivals, self._has_left)
+        locate = NicLocator(self.host, records, arrivals, self._has_left)
         self._checked_timers.clear()
         nics = [
             nic
             for key, nic in local_nics.items()
-            if self._should_report(nic, domain_by_uuid[nic.domain], find(nic))
+            if self._should_report(nic, domain_by_uuid[nic.domain], locate(nic))
         ]
         nics += [
             member.nic
             for key, member in own_reports.items()
-            if key not in local_nics and self._should_keep_report(member, domains, find(member.nic))
+            if key not in local_nics and self._should_keep_report(member, domains, locate(member.nic))
         ]
         self._log_refused_claims(intent)
         self._grace_starts = {
@@ -190,8 +190,10 @@ class JoinedNicReporter(Worker, Watcher):
         domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
             return domain.unread and not domain.interfaces
-        if domains.silent or not where.is_away:
-            return bool(domains.silent)
+        if domains.silent:  # The VM may still exist in a libvirt that does not reply.
+            return True
+        if not where.is_away:
+            return False
         # A host that the VM has only passed through must not leave a record that could get the VM back.
         if self.host not in (where.holder, where.host) and where.host in where.reporters:
             return False

@@ -86,7 +86,9 @@ def joining_nics(
         problem = ""
         if nic.mac in macs:
             tenant = documents[owner.topology].networks[Section.NETWORKS.name_of(owner.entity)].tenant
-            if any(topology != owner.topology and other != tenant for topology, other in macs[nic.mac]):
+            if any(
+                topology != owner.topology and mac_tenant != tenant for topology, mac_tenant in macs[nic.mac]
+            ):
                 problem = OTHER_TENANT_MESSAGE
         yield _joining_nic(owner, nic.portgroup, domain.uuid, domain.name, nic.mac, problem)
 

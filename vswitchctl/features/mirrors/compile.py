@@ -72,6 +72,7 @@ def _elect_flood_bridges(sensor: Sensor, sources: Iterable[_Source]) -> dict[str
     candidates = defaultdict[str, list[tuple[bool, bool, str]]](list)
     for source in sources:
         if source.mirror.copies_inbound:
+            # The lowest rank wins: a connected bridge, then the sensor's bridge, then the first name.
             rank = not source.is_connected, source.bridge != sensor.bridge, source.bridge
             candidates[source.network].append(rank)
     return {network: min(ranks)[-1] for network, ranks in candidates.items() if len(ranks) > 1}
@@ -79,6 +80,7 @@ def _elect_flood_bridges(sensor: Sensor, sources: Iterable[_Source]) -> dict[str
 
 def _describe_port(source: _Source, ofport: int, shares_floods: bool) -> MirroredPort:
     unicast = (0, GROUP_BIT) if source.endpoint.any_mac else (source.endpoint.mac, ETH_DST.full)
+    # These are values and masks for the destination MAC address. The mask 0 matches every frame.
     destination = unicast if shares_floods else (0, 0)
     return MirroredPort(ofport, source.mirror.copies_inbound, source.mirror.copies_outbound, destination)
 

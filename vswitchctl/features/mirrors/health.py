@@ -67,11 +67,12 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
         return fault(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
     tunnel = sensor.find_failed_tunnel(bridge, stored.failed)
     if tunnel:
+        near_bridge, far_bridge = tunnel
         return fault(
             health=Health.DOWN,
-            reason=f"{lost}, because the tunnel from bridge {tunnel[0]} to bridge {tunnel[1]} is down",
+            reason=f"{lost}, because the tunnel from bridge {near_bridge} to bridge {far_bridge} is down",
             remedy="Repair the tunnel. To find the cause, run: vswitchctl doctor",
-            explained_by=host_causes(placement(topology)[tunnel[1]]),
+            explained_by=host_causes(placement(topology)[far_bridge]),
         )
     mtus = network_mtus(topology)
     for source in sources:

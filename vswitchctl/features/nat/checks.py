@@ -114,15 +114,16 @@ def check_routed_prefixes(subject: Subject) -> Iterator[Issue]:
             for name in names
             for prefix in routed_ipv6_prefixes(topology, topology.routers[name])
         )
-        enclosing: tuple[IPv6Network, str] | None = None
+        enclosing: IPv6Network | None = None
+        enclosing_router = ""
         for prefix, name in prefixes:
-            if enclosing is None or not prefix.subnet_of(enclosing[0]):
-                enclosing = prefix, name
-            elif name != enclosing[1]:
+            if enclosing is None or not prefix.subnet_of(enclosing):
+                enclosing, enclosing_router = prefix, name
+            elif name != enclosing_router:
                 yield Issue(
                     ("routers", name, "routes"),
                     f"outside network '{network}' cannot reach {prefix} through this router, because router "
-                    f"'{enclosing[1]}' already has {enclosing[0]}",
+                    f"'{enclosing_router}' already has {enclosing}",
                     "give the routers IPv6 subnets that do not overlap, because IPv6 is routed without NAT",
                 )
 
@@ -163,6 +164,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
                         "cannot be shared"
                     )
                     yield Issue(path, message, remedy)
+                # Remember only the first key and the first router that use each address.
                 keys.update(dict.fromkeys(set(numbers).difference(keys), key))
             owners.update(dict.fromkeys(set(keys).difference(owners), name))
 
@@ -262,7 +264,8 @@ def _check_address_range(
     outer = subject.network(router.outside or "")
     if outer is None:
         return
-    if path[-2:-1] == ("floating",) and str(first) in outer.gateway:
+    is_floating = path[-2:-1] == ("floating",)  # Such a path ends with 'floating' and the address.
+    if is_floating and str(first) in outer.gateway:
         message = (
             f"address {first} cannot be a floating IP, because it is the gateway address of network "
             f"'{router.outside}'"

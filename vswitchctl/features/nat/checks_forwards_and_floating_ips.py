@@ -184,11 +184,11 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
         port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
         # The stored port ranges are sorted and disjoint, so check only the nearest range for overlap.
         position = bisect_right(port_ranges, last, key=itemgetter(0))
-        clash = port_ranges[position - 1] if position else None
-        if clash is not None and first <= clash[1]:
+        _, nearest_last, nearest_number = port_ranges[position - 1] if position else (0, 0, 0)
+        if position and first <= nearest_last:
             message = (
                 f"port {forward.port} of address {IPv4Address(address)} is already forwarded by entry "
-                f"{clash[2] + 1} of 'forwards'"
+                f"{nearest_number + 1} of 'forwards'"
             )
             yield Issue((*path, "port"), message, "choose another port, address or protocol")
         else:

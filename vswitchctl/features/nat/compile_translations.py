@@ -79,7 +79,7 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
                 continue
             onward = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
             for uplink in uplinks_of(topology, network):
-                yield OuterHop(name, mac, onward, uplink, via not in macs, owner)
+                yield OuterHop(name, mac, onward, uplink, asked=via not in macs, owner=owner)
 
 
 def _endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:

@@ -83,6 +83,7 @@ class ExhaustedPorts:
         routers = {router.owner: router for router in source_nat_routers(intent)}
         cookies = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
         bridge_counts = tuple(counts)
+        # Add up the packet counts of all bridges.
         dropped = {
             owner: sum(counters.get(drop_cookie, (0, 0))[0] for counters in bridge_counts)
             for owner, drop_cookie in cookies.items()

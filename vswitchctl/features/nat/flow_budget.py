@@ -46,7 +46,8 @@ def _measure_forwards(topology: Topology) -> Usage:
     for network, flows in network_flows.items():
         for bridge in links.entry_bridges([network]):
             host_flows[hosts.get(bridge)] += flows
-    return Usage(max((*host_flows.values(), *network_flows.values())), forward_flows.most_common(1)[0][0])
+    largest_forward, _ = forward_flows.most_common(1)[0]
+    return Usage(max((*host_flows.values(), *network_flows.values())), largest_forward)
 
 
 _LIMIT = FlowLimit(

@@ -18,6 +18,7 @@ from vswitchctl.features.nat.standby_connections import (
     list_local_routers,
     outer_address,
 )
+from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.gateways import Standing
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.conntrack_text import parse_connection
@@ -42,6 +43,10 @@ class _Handover:
     deadline: float
 
 
+def _identity(connection: Connection) -> tuple[object, ...]:
+    return connection.protocol, connection.original
+
+
 class HandoverCheck(Worker, Watcher):
     """A thread-safe worker that publishes `UNCOPIED_NETWORKS`."""
 
@@ -49,6 +54,7 @@ class HandoverCheck(Worker, Watcher):
         super().__init__("check of handed over NAT connections", self._check)
         self._context = context
         self._loop = context.loop
+        # A router maps to None while it is active here, and to its progress during a handover.
         self._held: dict[Owner, _Handover | None] = {}
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
@@ -79,7 +85,7 @@ class HandoverCheck(Worker, Watcher):
         table = connection_table(self._loop, self._context.appctl)
         connections = select_transferable(() if table is None else table.read(local.zone)).connections
         shared = [entry for entry in connections if outer_address(entry) not in local.router.floating]
-        return _Handover({entry[:2] for entry in shared}, time.monotonic() + GIVE_UP_TIME)
+        return _Handover({_identity(entry) for entry in shared}, time.monotonic() + GIVE_UP_TIME)
 
     def _is_finished(self, local: LocalRouter, handover: _Handover, snapshot: Snapshot) -> bool:
         successor = local.seat.ranking(local.router.network, snapshot)[0].host
@@ -87,7 +93,7 @@ class HandoverCheck(Worker, Watcher):
             try:
                 reading, _ = request_connections(self._context.peers, successor, local.holder, "")
                 # A connection that has closed since it was copied counts too.
-                handover.missing -= {parse_connection(line)[:2] for line in reading.lines}
+                handover.missing -= {_identity(parse_connection(line)) for line in reading.lines}
             except VswitchctlError as error:
                 LOG.debug("cannot read the NAT connections of host %s: %s", successor, error)
         if handover.missing and time.monotonic() > handover.deadline:

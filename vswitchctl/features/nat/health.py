@@ -73,7 +73,8 @@ class NatJudge:
             HealthView, topology=router.topology, entity=router.owner.entity, kind="nat", name=router.pool
         )
         at_limit = 0 < usage.limit <= usage.connections
-        if not self._drops_continue(router.owner, usage, at_limit) and not at_limit:
+        still_drops = self._drops_continue(router.owner, usage, at_limit)  # This also updates the peak.
+        if not still_drops and not at_limit:
             return view(health=Health.OK)
         if at_limit:
             detail = f"the router has reached its limit of {usage.limit} connections"

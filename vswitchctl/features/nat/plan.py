@@ -92,6 +92,7 @@ def find_taken_addresses(
 ) -> Iterator[tuple[Claim, str, str]]:
     """Yield each claim of an address that a host uses, with the address and the name of its user."""
     exits = _find_exits(topology)
+    # Each entry has an address, and either a device of this host or a host of the topology.
     used = [(ip_interface(text).ip, name, "") for name in sorted(devices) for text in devices[name].addresses]
     used += [
         (ip_interface(host.address).ip, "", name) for name, host in topology.hosts.items() if host.address
@@ -115,9 +116,9 @@ def refuse_taken_addresses(check: HostCheck) -> None:
     read_host = cache(check.read_host_network)
     taken = list(find_taken_addresses(check.whole_topology, devices, read_host))
     stored = find_taken_addresses(check.stored, devices, read_host) if taken and check.stored else ()
-    known = {(claim.network, address) for claim, address, _ in stored}
+    stored_conflicts = {(claim.network, address) for claim, address, _ in stored}
     for claim, address, user in taken:
-        if (claim.network, address) not in known:
+        if (claim.network, address) not in stored_conflicts:
             raise Conflict(
                 (
                     f"{claim.entity}: cannot use address {address} for {claim.use}, because {user}. The "

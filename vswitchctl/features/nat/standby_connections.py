@@ -160,9 +160,9 @@ class NatStandby(Worker, Watcher):
         topology = local.holder.owner.topology
         network = local.router.network
         state = local.seat.state(snapshot)
-        first, *others = (candidate.host for candidate in local.seat.ranking(network, snapshot))
-        if first != self._loop.host and not (state.is_pinned and zone in self._predecessors):
-            self._predecessors[zone] = first
+        active_host, *others = (candidate.host for candidate in local.seat.ranking(network, snapshot))
+        if active_host != self._loop.host and not (state.is_pinned and zone in self._predecessors):
+            self._predecessors[zone] = active_host
         is_waiting = state.standing in (Standing.RETURNING, Standing.CUT_OFF) and self._loop.host in others
         is_next = others[:1] == [self._loop.host] or is_waiting
         # A copy could replace an entry that the successor has not fetched yet.
@@ -171,12 +171,12 @@ class NatStandby(Worker, Watcher):
             return None
         now = time.monotonic()
         copy = self._copies.get(zone)
-        if copy is None or copy.source != first or zone not in self._due:
+        if copy is None or copy.source != active_host or zone not in self._due:
             self._due[zone] = now
         elif has_notice:
             self._due[zone] = min(self._due[zone], max(now, copy.copied_at + COPY_INTERVAL))
         if now >= self._due[zone]:
-            is_done = self._copy_router(local, first, is_active=False)
+            is_done = self._copy_router(local, active_host, is_active=False)
             is_notified = not snapshot.fact(ELECTIONS).get(topology, Election()).has_older_peers
             is_idle = is_done and is_notified and not self._copies[zone].connections
             self._due[zone] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
@@ -209,6 +209,7 @@ class NatStandby(Worker, Watcher):
         """Drop the copies of each zone that has lost connections, because a refresh would restore them."""
         for zone, former in self._zones.items():
             subnets = zones[zone].reassigned_subnets(former) if zone in zones else None
+            # None means that the whole zone has changed hands, and [] that no subnet has.
             if subnets != []:
                 self._copies.pop(zone, None)
                 self._due.pop(zone, None)
@@ -241,30 +242,32 @@ class NatStandby(Worker, Watcher):
         self._copies[zone] = copy._replace(copied_at=time.monotonic())
         return True
 
-    def _transfer(self, table: Conntrack, local: LocalRouter, known: _Copy, is_active: bool) -> _Copy:
+    def _transfer(self, table: Conntrack, local: LocalRouter, last_copy: _Copy, is_active: bool) -> _Copy:
         """Copy a router's changed connections from another host into the local conntrack table.
 
         An active host only adds connections, because its own entries are the newer ones. Failures raise
         Unreachable, NotFound or ApplyError.
         """
         zone = local.zone
-        without = local.router.floating
-        reading, changes = request_connections(self._peers, known.source, local.holder, known.reading)
+        floating_ips = local.router.floating
+        reading, changes = request_connections(self._peers, last_copy.source, local.holder, last_copy.reading)
         if not self._loop.snapshot().holders.has_zone(zone, local.holder):
             raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
         changes = changes._replace(
             connections=tuple(
-                connection for connection in changes.connections if outer_address(connection) not in without
+                connection
+                for connection in changes.connections
+                if outer_address(connection) not in floating_ips
             ),
             ended=tuple(
-                connection for connection in changes.ended if outer_address(connection) not in without
+                connection for connection in changes.ended if outer_address(connection) not in floating_ips
             ),
         )
         if not is_active:
             table.end(zone, changes.ended)
         create_missing_connections(table, zone, changes.connections)
-        connections = apply_change(known.connections if reading.since else (), changes)
-        copy = known._replace(reading=reading.reading, connections=connections)
+        connections = apply_change(last_copy.connections if reading.since else (), changes)
+        copy = last_copy._replace(reading=reading.reading, connections=connections)
         return copy if is_active else _refresh(table, local.holder.owner, zone, copy)
 
 

@@ -42,8 +42,11 @@ def _nat_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 def _nat_stage(context: Context, translation: Translation) -> Stage:
     """Return the trace stage that explains an address translation."""
     cause = context.cause(translation.step)
-    router = f"router {Section.ROUTERS.name_of(cause[0].entity)}" if cause else "the router"
-    rule = cause[1] if cause else 0
+    router, rule = "the router", 0
+    if cause:
+        owner, rule = cause
+        router = f"router {Section.ROUTERS.name_of(owner.entity)}"
+    # The rule numbers form ascending ranges: floating IPs, port forwards, and then source NAT.
     if not translation.is_new:
         reason = f"because {router} already has a NAT entry for the connection"
     elif not FLOATING_RULE <= rule < SOURCE_RULE:

@@ -36,17 +36,17 @@ def port_security(end: Endpoint) -> PortSecurity | None:
 
 
 def _prefixes_by_mac(
-    interface: Interface, own_mac: int, own: list[Range] | None
+    interface: Interface, own_mac: int, own_prefixes: list[Range] | None
 ) -> Mapping[int, list[Range] | None]:
     """Map each permitted source MAC address of an interface to its permitted IP prefixes.
 
     A value of None permits any IP address.
     """
-    sources: dict[int, list[Range] | None] = {own_mac: own}
+    sources: dict[int, list[Range] | None] = {own_mac: own_prefixes}
     for pair in interface.allowed:
         mac = own_mac if pair.mac is None else mac_number(pair.mac)
         prefixes = sources.get(mac, [])
-        added_prefixes = own if pair.ip is None else [address_range(pair.ip)]
+        added_prefixes = own_prefixes if pair.ip is None else [address_range(pair.ip)]
         sources[mac] = None if prefixes is None or added_prefixes is None else [*prefixes, *added_prefixes]
     return sources
 

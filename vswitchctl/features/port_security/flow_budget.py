@@ -32,7 +32,10 @@ def _measure_allowed_pairs(topology: Topology) -> Usage:
             macs = {pair.mac for pair in group.allowed if pair.mac is not None}
             if macs:
                 pairs["networks", name, "portgroups", group_name, "allowed"] = len(macs) * len(spec.subnets)
-    return Usage(pairs.total(), pairs.most_common(1)[0][0]) if pairs else Usage()
+    if not pairs:
+        return Usage()
+    largest_list, _ = pairs.most_common(1)[0]
+    return Usage(pairs.total(), largest_list)
 
 
 _LIMIT = FlowLimit(

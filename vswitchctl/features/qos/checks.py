@@ -204,17 +204,18 @@ def _check_burst_fits_frame(
     network = subject.network(interface.network)
     if network is None:
         return
-    frame = 8 * ((interface.mtu or network.mtu) + TAGGED_HEADER_SIZE)
+    frame_bits = 8 * ((interface.mtu or network.mtu) + TAGGED_HEADER_SIZE)
+    frame_kilobits = (frame_bits + 999) // 1000  # Round up, because a meter counts whole kilobits.
     for inbound in (True, False):
         burst = _value_for_direction(profile.burst, inbound)
-        if burst is not None and burst_bits(burst) // 1000 * 1000 < frame:
+        if burst is not None and burst_bits(burst) // 1000 < frame_kilobits:
             yield Issue(
                 path,
                 (
                     f"a burst of {burst} is smaller than one full-size frame of this interface, so large "
                     "frames would always be dropped"
                 ),
-                f"set the profile's 'burst' to at least {-(-frame // 1000)}kbit, or remove 'burst'",
+                f"set the profile's 'burst' to at least {frame_kilobits}kbit, or remove 'burst'",
             )
             return
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -34,7 +35,7 @@ MIN_BURST_FRAMES = 2
 TAGGED_HEADER_SIZE = 18
 """The bytes of an Ethernet header and an 802.1Q tag. Meters count these bytes, but the MTU does not."""
 
-MIN_KERNEL_BURST = -(-8 * (65536 + TAGGED_HEADER_SIZE) // 1000)
+MIN_KERNEL_BURST = math.ceil(8 * (65536 + TAGGED_HEADER_SIZE) / 1000)
 """The smallest burst on the kernel datapath, in kilobits.
 
 With segmentation offload, the kernel meters up to 64 KB as one packet (GSO_LEGACY_MAX_SIZE in
@@ -74,19 +75,19 @@ def _build_port_limits(
 ) -> PortLimits:
     storm = peer.storm if network is None else peer.storm.over(network.storm)
     entity = Section.NODES.id(end)
-    frame = 0
+    frame_bits = 0
     if isinstance(peer, Interface) and network is not None:
         entity = Section.INTERFACES.id(end)
-        frame = 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
+        frame_bits = 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     profile = profile or Qos()
     return PortLimits(
         Owner(topology, entity),
         number,
-        rate_from=_bit_rate_limit(profile, frame, min_burst, inbound=False),
+        rate_from=_bit_rate_limit(profile, frame_bits, min_burst, inbound=False),
         packets_from=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=False)),
         rate_to=None
         if profile.mechanism == "queue"
-        else _bit_rate_limit(profile, frame, min_burst, inbound=True),
+        else _bit_rate_limit(profile, frame_bits, min_burst, inbound=True),
         packets_to=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=True)),
         broadcast=_packet_rate_limit(storm.broadcast),
         multicast=_packet_rate_limit(storm.multicast),
@@ -106,7 +107,7 @@ def _value_for_direction(value: BothWays | None, inbound: bool) -> int | None:
     return setting
 
 
-def _bit_rate_limit(profile: Qos, frame: int, min_burst: int, inbound: bool) -> Limit | None:
+def _bit_rate_limit(profile: Qos, frame_bits: int, min_burst: int, inbound: bool) -> Limit | None:
     """Return a profile's rate and burst for one direction in kilobits, or None if there is no limit."""
     if profile.max_rate is None or profile.max_rate.way(inbound) is None:
         return None
@@ -114,7 +115,8 @@ def _bit_rate_limit(profile: Qos, frame: int, min_burst: int, inbound: bool) -> 
     burst = profile.burst.way(inbound) if profile.burst is not None else None
     if burst is not None:
         return Limit(rate, max(burst_bits(burst) // 1000, min_burst))
-    return Limit(rate, max(rate // BURST_DIVISOR, -(-MIN_BURST_FRAMES * frame // 1000), min_burst))
+    burst_for_frames = math.ceil(MIN_BURST_FRAMES * frame_bits / 1000)
+    return Limit(rate, max(rate // BURST_DIVISOR, burst_for_frames, min_burst))
 
 
 def _packet_rate_limit(rate: int | None) -> Limit | None:

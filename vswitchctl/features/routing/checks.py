@@ -299,6 +299,7 @@ def _check_next_hop(
         )
         return
     containing = next((name for name, _ in subnets.around(ip_network(route.via))), None)
+    # Use the network whose subnet contains the next hop, unless the route names a network.
     network = next_hop_network(topology, router, route) if route.network or not containing else containing
     if route.network is not None and route.network not in networks_of(router):
         yield Issue(

@@ -137,7 +137,8 @@ class NextHopProbes:
                 if (source.tag, source.version) == (probe.tag, probe.version):
                     first, length = source.prefix
                     host_bits = ADDRESS_BITS[source.version] - length
-                    if first >> host_bits == probe.address >> host_bits and probe.mac in (0, source.mac):
+                    is_in_prefix = (first >> host_bits) == (probe.address >> host_bits)
+                    if is_in_prefix and probe.mac in (0, source.mac):
                         yield source
 
 

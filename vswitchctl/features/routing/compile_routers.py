@@ -154,6 +154,7 @@ def _compile_router(
     ranges: Mapping[str, tuple[AnyNetwork, ...]],
     router: Router,
 ) -> SwitchRouter:
+    # A router that the topology does not declare is the implicit router of an outside network.
     outer = router.networks[0] if name not in topology.routers else None
     owner = Owner(topology.name, Section.ROUTERS.id(name) if outer is None else Section.NETWORKS.id(outer))
     networks = tuple(
@@ -163,8 +164,12 @@ def _compile_router(
     neighbours = _neighbours(topology, router, tags, owner)
     macs = {(entry.tag, entry.version, entry.address): entry.mac for entry in neighbours}
     hops_with_mac = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
-    virtual_ips = {key for key in floating.single if key[1:] not in hops_with_mac}
-    macs |= dict.fromkeys(virtual_ips, 0)
+    virtual_ips = {
+        (tag, version, address)
+        for tag, version, address in floating.single
+        if (version, address) not in hops_with_mac
+    }
+    macs |= dict.fromkeys(virtual_ips, 0)  # A virtual IP has no fixed MAC address.
     for route in routes_to_outside(topology, router, 4):
         hop = tags[router.outside or ""], 4, int(ip_address(route.via))
         macs[hop] = mac_number(topology.nat_hop_mac(name, route.via))

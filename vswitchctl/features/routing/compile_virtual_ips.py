@@ -40,10 +40,11 @@ class RouterVirtualIps:
                     sources.setdefault((source.tag, source.version, source.prefix, source.mac), source)
         self.ranges = tuple(ranges[key] for key in sorted(ranges))
         self.sources = tuple(sources[key] for key in sorted(sources))
-        single = [
-            ip_range for ip_range in self.ranges if ip_range.prefix[1] == ADDRESS_BITS[ip_range.version]
-        ]
-        self.single = frozenset((ip_range.tag, ip_range.version, ip_range.prefix[0]) for ip_range in single)
+        self.single = frozenset(
+            (tag, version, address)
+            for tag, version, (address, length) in ranges
+            if length == ADDRESS_BITS[version]
+        )
         """The virtual IPs with a /32 or /128 prefix, as (VLAN tag, IP version, address) tuples."""
 
 

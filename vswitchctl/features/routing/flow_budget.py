@@ -33,7 +33,8 @@ def _measure_route_copies(topology: Topology) -> Usage:
             router_copies[name] += len(router.routes) * (bridges - 1)
     if not host_copies:
         return Usage()
-    return Usage(max(host_copies.values()), ("routers", router_copies.most_common(1)[0][0], "routes"))
+    largest_router, _ = router_copies.most_common(1)[0]
+    return Usage(max(host_copies.values()), ("routers", largest_router, "routes"))
 
 
 _LIMIT = FlowLimit(

@@ -113,12 +113,12 @@ def _gateway_holders(topology: Topology) -> dict[Address, Holder]:
     owners: dict[Address, Holder] = {}
     for router in topology.routers.values():
         for network in router.networks:
-            gateway = Holder(mac_number(topology.gateway_mac(network)), "", "", router=True)
+            gateway = Holder(mac_number(topology.gateway_mac(network)), switch="", end="", router=True)
             for ip in routed_subnets(topology.networks[network]).values():
                 owners[Address(network, ip.version, int(ip))] = gateway
     for address, _ in outer_uses(topology):
         owners[address] = Holder(
-            mac_number(topology.gateway_mac(address.network)), "", "", router=True, outer=True
+            mac_number(topology.gateway_mac(address.network)), switch="", end="", router=True, outer=True
         )
     return owners
 
@@ -137,6 +137,7 @@ def find_moved_addresses(
     last_gone = {(address.version, address.number): address for address in order if address not in now}
     for address, holder in now.items():
         gone = None if holder.end else last_gone.get((address.version, address.number))
+        # Compare a gateway with the latest one that had its address, even in another network.
         predecessor = gone if gone and order[gone] > order.get(address, -1) else address
         former = before.get(predecessor, holder)
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):

@@ -53,7 +53,8 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
         return None
     name = context.names(first).routers.get(walk.register(ROUTER, first), "")
     is_router = name in context.topology.routers
-    owner = (Owner(context.topology.name, Section.ROUTERS.id(name)), 0) if is_router else None
+    router_owner = Owner(context.topology.name, Section.ROUTERS.id(name))
+    owner = (router_owner, 0) if is_router else None
     router = (f"router {name}" if is_router else f"the gateway of network {name}") + context.line(owner)
     if context.dropping_step in steps:
         number = context.dropping_step
@@ -65,10 +66,12 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     target = context.network(last)
     cause = context.cause(last)
     routes = context.topology.routers[name].routes if is_router else ()
-    if owner is None or cause is None or cause[0] != owner[0] or not 0 < cause[1] <= len(routes):
+    flow_owner, route_number = cause or (None, 0)
+    is_router_flow = flow_owner == router_owner
+    if not is_router_flow or not 0 < route_number <= len(routes):
         text = f"{router} routes the packet from network {origin} to network {target}"
         return context.stage_at("router", last, text, owner)
-    route = routes[cause[1] - 1]
+    route = routes[route_number - 1]
     text = (
         f"router {name} routes the packet from network {origin} to network {target}, by its route to "
         f"{route.to} via {route.via}"
@@ -89,7 +92,7 @@ def _explain_router_drop(context: Context, number: int, router: str) -> str:
         return context.decision.sentence if step.table == MTU.id else f"dropped: {context.decision.reason}"
     if "nw_ttl=" in step.match:
         return f"dropped: the packet's TTL expires at {router}"
-    if step.priority is None or context.walk.register(PUNT_REASON, number) & 0xFF == Opcode.NO_ROUTE:
+    if step.priority is None or (context.walk.register(PUNT_REASON, number) & 0xFF) == Opcode.NO_ROUTE:
         return f"dropped: {router} has no route to {address}"
     if f"={address}" in step.match and f"{ROUTER.field.name}=" in step.match:
         return (

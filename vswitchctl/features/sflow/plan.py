@@ -36,9 +36,9 @@ def refuse_foreign_sflow(check: HostCheck) -> None:
 def warn_of_samples(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     """Yield warnings if the sFlow settings change, or if they now apply to more networks or encryption."""
     sflow = topology.sflow
-    known = set() if stored is None else set(find_collecting_endpoints(stored.topology))
+    former_collectors = set() if stored is None else set(find_collecting_endpoints(stored.topology))
     for end, tenant in find_collecting_endpoints(topology):
-        if (end, tenant) not in known and len(topology.tenants) > 1:
+        if (end, tenant) not in former_collectors and len(topology.tenants) > 1:
             yield WarningView(
                 code="sflow-between-tenants",
                 entity="sflow",

@@ -83,7 +83,9 @@ def _add_flows(
     spec = desired.netlink.underlays[bridge]
     versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
     udp_ports = tuple(sorted({port for end in ends for port in end.udp_ports}))
-    switch = Switch(bridge, spec.owner, (), (), (), underlay=Underlay(number, versions, udp_ports))
+    switch = Switch(
+        bridge, spec.owner, ports=(), macs=(), networks=(), underlay=Underlay(number, versions, udp_ports)
+    )
     desired.flows[bridge] = FlowCompiler(apps).compile(switch)
 
 

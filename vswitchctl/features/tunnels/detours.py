@@ -26,10 +26,10 @@ def has_detour(stored: Stored, a: str, b: str) -> bool:
 
 def _reached(start: str, overlay: str, bridges: set[str], stored: Stored) -> set[str]:
     neighbours = defaultdict[str, set[str]](set)
-    for one, other, cost in around([(overlay, bridge, 1) for bridge in bridges], [overlay], stored.failed):
+    for end, other, cost in around([(overlay, bridge, 1) for bridge in bridges], [overlay], stored.failed):
         if cost < FAILED_LINK_PENALTY:
-            neighbours[one].add(other)
-            neighbours[other].add(one)
+            neighbours[end].add(other)
+            neighbours[other].add(end)
     reached = {start}
     pending = [start]
     while pending:

@@ -98,7 +98,8 @@ class TargetMonitor(Worker, Watcher):
         failed_before = snapshot.fact(FAILED_PROBES)
         loop.submit(TARGET_STATES, states)
         loop.submit(FAILED_PROBES, failed)
-        for key in sorted((failed ^ failed_before) & states.keys()):
+        failed_or_recovered = failed ^ failed_before
+        for key in sorted(failed_or_recovered & states.keys()):
             self._record_event(key, Owner(key.topology, EntityId(probes[key].entity)), states[key].failure)
         if failed != self._saved:
             try:

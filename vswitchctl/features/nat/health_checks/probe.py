@@ -85,6 +85,7 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
             raise ConnectionResetError
         searched = len(reply)
         reply += data
+        # The end of a header may begin in the last two bytes of the previous piece.
         while end := _END_OF_HEADER.search(reply, max(start, searched - 2)):
             line = _STATUS_LINE.match(reply, start)
             if line is None:
@@ -98,6 +99,7 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
             interim_responses += 1
             if interim_responses > MAX_INTERIM_RESPONSES:
                 return None
+        # Give up as soon as the bytes received so far cannot begin a status line.
         if len(reply) == MAX_REPLY_BYTES or not b"HTTP/".startswith(reply[start : start + 5]):
             break
     return None

@@ -63,13 +63,14 @@ class Prober:
         for job in self._tasks.keys() - jobs:
             self._tasks.pop(job).cancel()
         for position, job in enumerate(jobs - self._tasks.keys()):
-            delay = position * START_INTERVAL % PROBE_INTERVAL
+            delay = (position * START_INTERVAL) % PROBE_INTERVAL
             self._tasks[job] = self._loop.create_task(self._repeat(job, delay))
 
     async def _repeat(self, job: _Job, delay: float) -> None:
         key, namespace, source_ports = job
         # Two checks of the same TCP port must not use the same source port at the same time.
         destination = key._replace(check=""), namespace, source_ports
+        # The generator wraps the cycle, because the dictionary needs a weak reference to it.
         ports = self._port_cycles.setdefault(destination, (port for port in itertools.cycle(source_ports)))
         while True:
             await asyncio.sleep(delay)
