@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
+from vswitchctl.diagnostics.health.vm_verdicts import JUST_STARTED_TEXT
 from vswitchctl.migration.lost_networks import find_lost_networks
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent
@@ -44,6 +45,7 @@ def _running_interfaces(health: Sequence[HealthView]) -> dict[tuple[str, str], l
     """Return the interfaces of the running VMs by their host and topology."""
     interfaces = defaultdict[tuple[str, str], list[str]](list)
     for view in health:
-        if view.kind == "vm-interface" and view.name and view.health is not Health.INACTIVE:
+        is_running = view.health is not Health.INACTIVE or view.reason.endswith(JUST_STARTED_TEXT)
+        if view.kind == "vm-interface" and view.name and is_running:
             interfaces[view.host, view.topology].append(view.name)
     return interfaces

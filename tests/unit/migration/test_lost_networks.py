@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.diagnostics.health.problems import group_faults
+from vswitchctl.diagnostics.health.vm_verdicts import JUST_STARTED
 from vswitchctl.migration.cut_off_vms import name_cut_off_vms
 from vswitchctl.migration.lost_networks import find_lost_networks
 from vswitchctl.model.state.intent import Stored
@@ -60,3 +61,10 @@ def test_the_problem_names_the_running_vms_of_the_lost_network(state: Health) ->
     (problem,) = name_cut_off_vms(group_faults(health), health, {"t": STORED})
     named = ("these VMs on host hv2 are cut off from the other hosts: vm1",)
     assert problem.consequences == (named if state is Health.OK else ())
+
+
+def test_a_vm_that_has_just_arrived_is_named_too() -> None:
+    reason = JUST_STARTED.reason("vm1", "hv2")
+    health = [DEAD_UPLINK, part("vm-interface", Health.INACTIVE, f"vm1:{MAC1}", reason=reason)]
+    (problem,) = name_cut_off_vms(group_faults(health), health, {"t": STORED})
+    assert problem.consequences == ("these VMs on host hv2 are cut off from the other hosts: vm1",)

@@ -21,6 +21,7 @@ from vswitchctl.diagnostics.health.vm_expectations import (
 )
 from vswitchctl.diagnostics.health.vm_history import VmHistory, is_running
 from vswitchctl.diagnostics.health.vm_verdicts import (
+    JUST_STARTED,
     WORKING,
     Verdict,
     judge_absent_vm,
@@ -177,7 +178,7 @@ class InterfaceObserver:
         if not is_applied(part.owner.topology, evidence.snapshot.intent, evidence.snapshot.last_pass):
             return Verdict(Health.INACTIVE, "the topology of this VM has not been applied yet")
         if nic is not None and nic.link_up and self._history.age(domain, nic) < START_TIMEOUT:
-            return Verdict(Health.INACTIVE, "the VM has just started")
+            return JUST_STARTED
         return verdict
 
     def _judge_running(
@@ -209,7 +210,7 @@ class InterfaceObserver:
         if not part.interface.ip:
             return WORKING
         if nic.device not in evidence.senders:
-            return Verdict(Health.INACTIVE, "the VM has just started")
+            return JUST_STARTED
         verdict = judge_addresses(
             part, evidence.senders[nic.device], self._history.former_addresses(part.mac)
         )

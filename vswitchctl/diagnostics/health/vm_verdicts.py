@@ -39,6 +39,9 @@ class Verdict:
 
 
 WORKING = Verdict(Health.OK)
+JUST_STARTED_TEXT = "has just started"
+JUST_STARTED = Verdict(Health.INACTIVE, f"the VM {JUST_STARTED_TEXT}")
+"""A VM that has just arrived by a migration gets this verdict too."""
 
 
 def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
