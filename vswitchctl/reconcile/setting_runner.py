@@ -37,6 +37,8 @@ class _Run:
     attempt: Attempt = NO_ATTEMPT
     generations: Mapping[str, int] = field(default_factory=dict)
     """The generations of the topologies at the last attempt."""
+    unremoved: Mapping[Any, tuple[Owner, str]] = field(default_factory=dict)
+    """The owners of the items that are no longer wanted but could not be removed, with the reasons."""
     started: _Items | None = None
     """The items of the last run, which may have ended without a result."""
     started_for: Mapping[str, int] = field(default_factory=dict)
@@ -121,6 +123,7 @@ class SettingRunner(Watcher):
     def _with_leftovers(self, inputs: SettingInputs, outcomes: Mapping[str, Outcome]) -> dict[str, Outcome]:
         """Keep each deleted topology in the outcomes until its items are gone. Hold the lock."""
         leftovers = defaultdict[str, dict[Owner, str]](dict)
+        failures = defaultdict[str, dict[Owner, str]](dict)
         for run in self._runs:
             if not run.setting.awaits_removal:
                 continue
@@ -128,11 +131,17 @@ class SettingRunner(Watcher):
                 if item.owner is not None and item.owner.topology not in inputs.intent:
                     leftovers[item.owner.topology][item.owner] = run.setting.describe_waiting(item.value)
                     self._awaited.add(run)
+            for owner, reason in run.unremoved.values():
+                if owner.topology not in inputs.intent:
+                    failures[owner.topology][owner] = reason
         gone = Outcome(0, verified=True, failures={}, pending={}, gone=True)
         result = {**dict.fromkeys(self._leaving, gone), **outcomes}
         for name, pending in leftovers.items():
             result[name] = replace(result.get(name, gone), verified=False, pending=pending)
-        self._leaving = set(leftovers)
+        for name, reasons in failures.items():
+            outcome = result.get(name, gone)
+            result[name] = replace(outcome, verified=False, failures={**reasons, **outcome.failures})
+        self._leaving = {*leftovers, *failures}
         return result
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
@@ -212,7 +221,9 @@ class SettingRunner(Watcher):
             elif must_apply:
                 run.failures = 0
                 run.next_check = now + setting.check_interval if wanted else math.inf
+            unremoved = run.unremoved
             if attempt is not before:
+                run.unremoved = _find_unremoved(run, attempt)
                 run.generations = _generations(inputs)
                 run.attempt = attempt
             run.next_poll = now + pause
@@ -221,10 +232,26 @@ class SettingRunner(Watcher):
                 self._next_comparison = min(
                     self._next_comparison, now + (0 if run in self._awaited else SETTLE_SECONDS)
                 )
-            is_awaited = run in self._awaited and attempt is not before
+            is_awaited = (run in self._awaited and attempt is not before) or run.unremoved != unremoved
         if is_awaited or _owned_problems(attempt, wanted) != _owned_problems(before, before.wanted):
             self._request_pass()
         self._scheduler.wake()
+
+
+def _find_unremoved(run: _Run, attempt: Attempt) -> dict[Any, tuple[Owner, str]]:
+    """Return the items of earlier attempts that a new attempt has failed to remove."""
+    if not run.setting.awaits_removal:
+        return {}
+    owners = {key: owner for key, (owner, _) in run.unremoved.items()}
+    for key, item in run.attempt.wanted.items():
+        if item.owner is not None:
+            owners[key] = item.owner
+    unremoved = {}
+    for key, owner in owners.items():
+        problem = attempt.problems.get(key) or attempt.problems.get(None)
+        if problem and key not in attempt.wanted:
+            unremoved[key] = owner, problem.reason
+    return unremoved
 
 
 def _desired(setting: HostSetting[Any, Any], inputs: SettingInputs) -> _Items:

@@ -208,3 +208,23 @@ def test_nothing_is_removed_if_the_wanted_items_are_unknown(host_with, caplog):
     until(lambda: "because of an internal error" in caplog.text, "the error is logged")
     host.runner.close()
     assert table.actual == {"a": 1} and table.has_left
+
+
+def test_a_destroyed_topology_fails_until_its_items_are_removed(host_with):
+    def reconcile():
+        host.requested.clear()
+        return host.runner.judge(SettingInputs("hv1", {}, DesiredState(), None), {})["lan"]
+
+    table = Table(a=1)
+    table.awaits_removal = True
+    host = host_with(table)
+    host.reconcile()
+    assert host.next_outcome().verified
+    table.problems = {"a": Problem("pending", "refused")}
+    table.wanted = {}
+    until(lambda: reconcile().failures == {OWNER: "refused"}, "the failure is reported")
+    reconcile()
+    table.problems = {}
+    assert host.requested.wait(60)
+    outcome = reconcile()
+    assert outcome.gone and outcome.verified and not table.actual

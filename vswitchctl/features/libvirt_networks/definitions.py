@@ -79,8 +79,8 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
                 problems[network.uuid] = Problem("pending", str(obstacle))
         has_changed = False
         for uri in sorted(set(driver.uris) - domains.silent.keys()):
-            changes: dict[str, Callable[[], None]] = {
-                network.uuid: partial(driver.define_network, uri, network)
+            changes: dict[tuple[str, ...], Callable[[], None]] = {
+                (network.uuid,): partial(driver.define_network, uri, network)
                 for network in networks
                 if needs_definition(network, uri, domains) and not is_name_taken(network, uri, domains)
             }
@@ -90,13 +90,14 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
                 if obsolete.uri == uri and not users and difference.get(obsolete.uuid, obsolete) is None
             ]
             if unused:
-                changes[unused[0]] = partial(driver.remove_networks, uri, unused)
-            for uuid, change in changes.items():
+                changes[tuple(unused)] = partial(driver.remove_networks, uri, unused)
+            for uuids, change in changes.items():
                 try:
                     change()
                     has_changed = True
                 except VswitchctlError as error:
-                    problems.setdefault(uuid, Problem("pending", str(error)))
+                    for uuid in uuids:
+                        problems.setdefault(uuid, Problem("pending", str(error)))
         if has_changed:
             driver.refresh()  # libvirt sends no event when a port group changes.
         return problems
