@@ -16,11 +16,15 @@ from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.waiting import until
 from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.faults import Fault, faults
+from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.cluster.quorum import has_lost_quorum
+from vswitchctl.cluster.records import ClusterRecord, Contact, Location
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.client import DATABASE_TIMEOUT
 from vswitchctl.intent.schema_file import DATABASE
+from vswitchctl.maintenance.database_member import MAX_HANDOVERS, DatabaseMember
+from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings
 
 MARGIN = 3.0
@@ -164,3 +168,40 @@ def test_a_host_without_a_member_goes_where_one_is_alive(tmp_path: Path) -> None
         operator.write(lans("l", "late"), {})
         for host in others:
             assert host.wait_for("l", 2).generation == 2
+
+
+def test_two_members_in_maintenance_do_not_pass_the_leadership_back_and_forth() -> None:
+    with cluster_hosts.site(5) as (five, _, _):
+        members = {host.settings.host: DatabaseMember(host.settings) for host in five}
+        contacts = {}
+        for host in five:
+            location = Location(ip=host.ip, peer_port=6642, relay_port=6641)
+            contacts[host.settings.host] = Contact(location=location, identity="")
+        for host in five:
+            file = KnownMembers(Directory(host.settings.pki_dir).cluster).record_file
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(ClusterRecord(members=contacts, trust={}).model_dump_json())
+
+        def wait_for_leader(other_than: str = "") -> str:
+            def find() -> list[str]:
+                leaders = [host.settings.host for host in five if host.db.raft_status().role == "leader"]
+                return [name for name in leaders if name != other_than]
+
+            return until(find, "a member leads")[0]
+
+        def hand_over(leader: str, maintenance: list[str]) -> str:
+            until(lambda: members[leader].step_down(maintenance), "the leader resigns")
+            return wait_for_leader(other_than=leader)
+
+        # Each server prefers the same successors, so the leadership soon alternates between two members.
+        leaders = [wait_for_leader()]
+        while leaders[-1] not in leaders[:-1]:
+            leaders.append(hand_over(leaders[-1], []))
+        pair = leaders[-2:]
+        leader = leaders[-1]
+        for _ in range(2 * MAX_HANDOVERS):
+            leader = hand_over(leader, pair)
+            assert leader in pair
+        assert not members[leader].step_down(pair)
+        (dependency,) = members[leader].dependencies(pair)
+        assert "keeps returning" in dependency.reason and not dependency.is_ending

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Collection, Iterator
+from typing import Final
 
 from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.cluster.members import Cluster
@@ -15,6 +17,13 @@ from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings
 
 LOG = logging.getLogger(__name__)
+
+MAX_HANDOVERS: Final = 2
+"""A member resigns at most this often while the same other members are missing.
+
+ovsdb-server always picks the first connected member of its own list (`raft_transfer_leadership` in
+ovsdb/raft.c), so two members in maintenance could pass the leadership back and forth for ever.
+"""
 
 
 class DatabaseMember:
@@ -28,14 +37,20 @@ class DatabaseMember:
         self._server = IntentServer(settings, REPLY_TIMEOUT)
         self._cluster = Cluster(settings, REPLY_TIMEOUT)
         self._known = KnownMembers(Directory(settings.pki_dir).cluster)
+        self._handovers = Counter[tuple[str, ...]]()
+
+    def forget_handovers(self) -> None:
+        self._handovers.clear()
 
     def step_down(self, maintenance: Collection[str]) -> bool:
         """Ask another member to become the leader. Return False if there is nothing to hand over."""
         if not self._server.clustered:
             return False
         raft = self._cluster.raft_status()
-        if raft.role != "leader" or not self._keeps_quorum(raft, self._find_missing(raft, maintenance)):
+        missing = self._find_missing(raft, maintenance)
+        if raft.role != "leader" or not self._keeps_quorum(raft, missing) or self._has_given_up(missing):
             return False
+        self._handovers[tuple(missing)] += 1
         LOG.info("handing the leadership of the intent database to another member")
         # Only this command makes a running server resign (FT_TRANSFER_LEADERSHIP in ovsdb/raft.c).
         self._server.command("cluster/failure-test", "transfer-leadership")
@@ -48,11 +63,20 @@ class DatabaseMember:
         missing = self._find_missing(raft, maintenance)
         if not self._keeps_quorum(raft, missing):
             yield self._describe_quorum(missing)
+        elif raft.role == "leader" and self._has_given_up(missing):
+            yield Dependency(
+                kind="leader",
+                reason=f"the database's leadership keeps returning to host {self._host}, and {missing[0]}",
+                remedy="Switch off the other member first, end its maintenance, or accept a short election.",
+            )
         elif raft.role == "leader":
             reason = f"host {self._host} leads the database, so changes would wait for an election"
             yield Dependency(kind="leader", reason=reason, is_ending=self._host in maintenance)
         elif not raft.leader:
             yield Dependency(kind="leader", reason="the database is electing a leader", is_ending=True)
+
+    def _has_given_up(self, missing: Collection[str]) -> bool:
+        return bool(missing) and self._handovers[tuple(missing)] >= MAX_HANDOVERS
 
     @staticmethod
     def _keeps_quorum(raft: RaftStatus, missing: Collection[str]) -> bool:

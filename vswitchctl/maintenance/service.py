@@ -107,6 +107,7 @@ class Maintenance(Worker):
         maintenance = self.hosts()
         if self._host not in maintenance:
             self._next_leader_check = 0.0
+            self._member.forget_handovers()
             return None
         if time.monotonic() >= self._next_leader_check:
             self._next_leader_check = time.monotonic() + LEADER_INTERVAL
