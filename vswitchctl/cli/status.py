@@ -144,6 +144,11 @@ def _closing_lines(view: StatusView) -> Iterator[str]:
         yield f"In maintenance: {host.reason}."
     for change in view.unconfirmed:
         yield f"Not confirmed: {change}"
+    checks = []
+    for check, hosts in view.warning_checks.items():
+        checks.append(f"{check} on {_join_names(hosts)}" if hosts else check)
+    for check in first_lines(checks, MAX_PROBLEMS, "check"):
+        yield f"Needs attention: {check}"
     if view.warnings:
         yield f"'vswitchctl doctor' reports {counted(view.warnings, 'warning')}."
     count = len(view.problems)

@@ -89,3 +89,6 @@ class StatusView(View):
     warnings: int = Field(
         0, description="The number of warnings from `vswitchctl doctor`. Warnings do not count as problems."
     )
+    warning_checks: dict[str, tuple[str, ...]] = Field(
+        default_factory=dict, description="The checks that have given these warnings, each with its hosts."
+    )
