@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.support.alerts import LONG_ENOUGH, assert_alert, assert_no_alert, samples
+from tests.support.api.rest import rest
+from tests.support.installed.sockets import accept, connect, listen
 from tests.support.lab.labs import Lab
 from tests.support.lab.problem_reports import scrape
 from tests.support.lab.switch_ports import drop_vlan, pass_everything
 from tests.support.waiting import until
+from vswitchctl.lab.lab import API_SOCKET
 
 PORT_OF_HV2 = "uplink2-0"
 
@@ -119,6 +123,56 @@ def test_the_leader_steps_down_and_the_quorum_needs_the_other_two(site: Lab) -> 
     end(site, "hv2", "hv1")
 
 
+def assert_no_wait_for_harmless_changes(site: Lab) -> None:
+    """Check that only a plan that can cut connections asks the dead host hv2."""
+    node = site.api("hv1", "/topologies/site/nodes/desk")
+    with rest(site.machine("hv1").path(API_SOCKET)) as http:
+        for action, body, is_asked in (("plan", node, False), ("plan-delete", None, True)):
+            reply = http.post(f"/topologies/site/nodes/desk:{action}?brief=true", json=body, timeout=60)
+            assert ("host-unreachable" in reply.raise_for_status().text) == is_asked
+
+
+def test_an_empty_list_of_destinations_gives_a_warning(site: Lab) -> None:
+    wait_until_healthy(site)
+    move_guest(site, "hv3")
+    with rest(site.machine("hv3").path(API_SOCKET)) as http:
+        reply = http.post("/evacuation", json={"to": []}, timeout=60)
+    assert "the list of destinations is empty" in reply.text and '"done"' in reply.text
+    until(lambda: "guest" in site.run("hv1", "ip", "netns") and guest_answers(site), "hv1 has the guest")
+
+
+def test_status_names_a_change_that_awaits_confirmation(site: Lab) -> None:
+    wait_until_healthy(site)
+    file = site.file.with_name("changed.yaml")
+    file.write_text(SITE.replace("10.2.0.0", "10.3.0.0"))
+    site.run("hv1", "vswitchctl", "apply", str(file), "--yes", "--confirm", "600")
+    assert "Not confirmed: generation 2 of topology site" in site.run("hv2", "vswitchctl", "status")
+    site.run("hv1", "vswitchctl", "confirm", "site")
+    assert "Not confirmed" not in site.run("hv1", "vswitchctl", "status")
+
+
+def test_a_new_rule_names_the_connection_that_it_cuts_on_other_hosts(site: Lab) -> None:
+    filtered = SITE.replace("ip: 10.1.0.9/24", "ip: 10.1.0.9/24, acls: open")
+    file = site.file.with_name("filtered.yaml")
+    file.write_text(filtered + "acls: {open: [{direction: in, action: allow}]}")
+    site.run("hv1", "vswitchctl", "apply", str(file), "--yes")
+    with (
+        listen(site.machine("hv1").path("/run/netns/desk"), "10.1.0.9", 5432) as server,
+        connect(Path(f"/proc/{site.machine('hv2').pid}/ns/net"), "10.1.0.9", 5432) as client,
+        accept(server) as accepted,
+    ):
+        client.sendall(b"1")
+        assert accepted.recv(1) == b"1"
+        rule = "open", "--from", "any", "--tcp", "5432", "--action", "deny", "--yes"
+        said = " ".join(site.output("hv3", "vswitchctl", "acl", "add", *rule).split())
+        assert "cuts 1 open connection from admin to desk:5432" in said
+        client.sendall(b"2")
+        accepted.settimeout(1)
+        with pytest.raises(TimeoutError):
+            accepted.recv(1)
+    site.run("hv1", "vswitchctl", "apply", str(site.file), "--yes")
+
+
 def test_the_absence_of_a_host_is_a_problem_only_outside_maintenance(site: Lab) -> None:
     def checks() -> float:
         return float(samples(scrape(site, "hv1"), "vswitchctl_status_checks_total")[0].value)
@@ -130,6 +184,7 @@ def test_the_absence_of_a_host_is_a_problem_only_outside_maintenance(site: Lab) 
     site.ok("fail", "host", "hv2")
     wait_until_healthy(site)
     assert "In maintenance: host hv2 does not reply." in site.run("hv1", "vswitchctl", "status")
+    assert_no_wait_for_harmless_changes(site)
     assert "member hv2 is" in report(site, "hv1", "hv3")["quorum"]
     end(site, "hv1", "hv3")
     earlier = checks()

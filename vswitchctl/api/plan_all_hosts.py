@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
+from typing import Annotated
 
-from fastapi import Request
+from fastapi import Query, Request
 from pydantic import BaseModel
 
 from vswitchctl.api.dependencies import caller_of
@@ -17,6 +18,10 @@ from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionV
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.warnings import WarningView
 
+Brief = Annotated[
+    bool, Query(description="If true, ask the other hosts only if the change can interrupt traffic.")
+]
+
 
 def planned(
     request: Request,
@@ -25,6 +30,7 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
     change: PlanRequest | None = None,
+    brief: bool = False,
 ) -> PlanView:
     """Ask every affected host what a topology update would change, and merge the replies.
 
@@ -38,8 +44,11 @@ def planned(
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
+    early_plan = own() if brief else None
+    if early_plan is not None and not (early_plan.may_cut_connections or early_plan.interruptions):
+        return _with_database_id(early_plan, peers).located(peers.host)
     replies = PeerPlans(request, hosts - {peers.host}, body, change)
-    local_plan = _with_database_id(own(), peers).located(peers.host)
+    local_plan = _with_database_id(early_plan or own(), peers).located(peers.host)
     peer_plans = {
         host: _plan_from_reply(host, reply, local_plan) for host, reply in replies.results().items()
     }

@@ -160,7 +160,9 @@ def _change_node(
 ) -> None:
     with context.apply_client(ctx) as client:
         if not dry_run:
-            announced = announce_interruptions(lambda: client.plan_node(topology, name, document), err=json)
+            announced = announce_interruptions(
+                lambda: client.plan_node(topology, name, document, brief=True), err=json
+            )
             operation = client.change_node(topology, name, document, source=source)
             finish(client, operation, timeout, json, announced)
             return

@@ -12,7 +12,7 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanRequest
-from vswitchctl.api.plan_all_hosts import planned
+from vswitchctl.api.plan_all_hosts import Brief, planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
@@ -83,20 +83,26 @@ async def delete_node(topology: str, name: str, write: ChangeDep) -> Response:
 
 @router.post("/{name}:plan")
 @access(Role.VIEWER)
-def plan_node(request: Request, topology: str, name: Name, document: NodeDocument, host: HostDep) -> PlanView:
+def plan_node(
+    request: Request, topology: str, name: Name, document: NodeDocument, host: HostDep, brief: Brief = False
+) -> PlanView:
     """Return the changes that a PUT request for this node would make on all hosts."""
-    return _plan(request, host, topology, name, document)
+    return _plan(request, host, topology, name, document, brief)
 
 
 @router.post("/{name}:plan-delete", operation_id="plan_delete_node")
 @access(Role.VIEWER)
-def plan_delete(request: Request, topology: str, name: str, host: HostDep) -> PlanView:
+def plan_delete(request: Request, topology: str, name: str, host: HostDep, brief: Brief = False) -> PlanView:
     """Return the changes that a DELETE request for this node would make on all hosts."""
-    return _plan(request, host, topology, name, None)
+    return _plan(request, host, topology, name, None, brief)
 
 
-def _plan(request: Request, host: Host, topology: str, name: str, document: NodeDocument | None) -> PlanView:
+def _plan(
+    request: Request, host: Host, topology: str, name: str, document: NodeDocument | None, brief: bool
+) -> PlanView:
     hosts = host.inventory.stored(topology).hosts
     asked = NodeRequest(topology, name, document)
     change = PlanRequest(lambda: host.planner.propose(asked))
-    return planned(request, hosts, own=partial(host.planner.plan, asked), body=document, change=change)
+    return planned(
+        request, hosts, own=partial(host.planner.plan, asked), body=document, change=change, brief=brief
+    )

@@ -15,7 +15,7 @@ from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanBodyDep, PlanRequest
-from vswitchctl.api.plan_all_hosts import planned
+from vswitchctl.api.plan_all_hosts import Brief, planned
 from vswitchctl.api.plan_tokens import with_token_warnings
 from vswitchctl.api.request_findings import with_findings
 from vswitchctl.api.roles import access
@@ -87,6 +87,7 @@ def plan(
     tokens: TokensDep,
     flows: bool = False,
     impact: bool = False,
+    brief: Brief = False,
 ) -> PlanView:
     """Return the changes that applying this document would make on all hosts of the topology.
 
@@ -102,7 +103,7 @@ def plan(
     plan_locally = partial(host.planner.plan, asked, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
     change = PlanRequest(lambda: host.planner.propose(asked), flows, impact)
-    view = planned(request, hosts, own=plan_locally, body=document, change=change)
+    view = planned(request, hosts, own=plan_locally, body=document, change=change, brief=brief)
     if not caller_of(request).host:
         view = with_token_warnings(view, tokens, stored, document.topology.tenants)
     # Say which later changes the document would undo. Skip this for an exact document, which restores an

@@ -83,9 +83,15 @@ class Client(Transport):
             return self.one("GET", f"/topologies/{quote_name(name)}", TopologyDetail)
 
     def plan(
-        self, document: TopologyDocument | YamlFile, *, flows: bool = False, impact: bool = False
+        self,
+        document: TopologyDocument | YamlFile,
+        *,
+        flows: bool = False,
+        impact: bool = False,
+        brief: bool = False,
     ) -> PlanView:
-        content = self.send("POST", "/topologies:plan", document, {"flows": flows, "impact": impact})
+        query = {"flows": flows, "impact": impact, "brief": brief or None}
+        content = self.send("POST", "/topologies:plan", document, query)
         if not self._validate:
             plan = read_object(content, PLAN_FIELDS)
             if plan:
@@ -208,14 +214,16 @@ class Client(Transport):
                 return self._write("DELETE", path, None, wait, **query)
             return self._write("PUT", path, document, wait, **query, source=source or None)
 
-    def plan_node(self, topology: str, name: str, document: NodeDocument | None) -> PlanView:
+    def plan_node(
+        self, topology: str, name: str, document: NodeDocument | None, *, brief: bool = False
+    ) -> PlanView:
         """Return the plan for adding, replacing or removing a node, without applying the change."""
         from vswitchctl.model.views.plan import PlanView
 
         with self._suggest_topology(topology):
             kind = "plan" if document is not None else "plan-delete"
             path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}:{kind}"
-            return self.one("POST", path, PlanView, document)
+            return self.one("POST", path, PlanView, document, brief=brief or None)
 
     def destroy(
         self, name: str, *, expected_generation: int | None = None, wait: float | None = None

@@ -20,14 +20,17 @@ def read_current(client: Client, topology: str) -> tuple[int, TopologyDocument]:
 def plan_policy_change(
     client: Client, stored: TopologyDocument, change: PolicyChange, *, impact: bool = True
 ) -> PlanView:
-    """Return the changes that setting or removing one ACL or group would cause."""
+    """Return the changes that setting or removing one ACL or group would cause.
+
+    Without `impact`, the plan is only good for its interruptions, because it may leave out the other hosts.
+    """
     # Drop the source lines of the old object and of its parts, such as the rules of an ACL.
     prefix = f"{change.entity}/"
     sources = {key: place for key, place in stored.sources.items() if not f"{key}/".startswith(prefix)}
     if change.value is not None:
         sources |= change.sources
     changed = stored.model_copy(update={"topology": change.applied(stored.topology), "sources": sources})
-    return client.plan(changed, impact=impact)
+    return client.plan(changed, impact=impact, brief=not impact)
 
 
 def plan_current_policy(client: Client, topology: str, change: PolicyChange) -> PlanView:
