@@ -13,11 +13,13 @@ from tests.support.database.clients import SECONDS, Client, document_write
 from tests.support.database.joined_nic_hosts import JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
+from vswitchctl.drivers.processes.database_copy import DATABASE, transact
 from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
 from vswitchctl.intent import reservations
 from vswitchctl.intent.reserved_nics import reserve_host_addresses
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
+from vswitchctl.recovery.release import release_vm
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text
 
@@ -96,27 +98,68 @@ def first(site):
     return addresses
 
 
-@pytest.mark.parametrize(
+def without(addresses):
+    blocked = ", ".join(address.removesuffix("/24") for address in addresses)
+    return WIDE.replace("libvirt: lan", f"libvirt: lan, reserved: [{blocked}]")
+
+
+BLOCKING = without(["10.1.0.101-10.1.0.110"])
+EACH_MISTAKE = pytest.mark.parametrize(
     "mistake",
     [
         WIDE.replace("10.1.0.", "10.11.0."),
         WIDE.replace("0.0/24, range: 10.1.0.101", "0.128/25, range: 10.1.0.130"),
-        WIDE.replace("libvirt: lan", "libvirt: lan, reserved: 10.1.0.101-10.1.0.110"),
+        BLOCKING,
     ],
     ids=["subnet", "smaller subnet", "reserved"],
 )
+
+
+@EACH_MISTAKE
 def test_the_old_file_restores_renumbered_vms(site, first, mistake):
-    assert set(site.change(mistake).values()).isdisjoint(first.values())
+    second = site.change(mistake)
+    assert set(second.values()).isdisjoint(first.values())
+    assert site.change(mistake.replace("10.9.", "10.7.")) == second
     assert site.change(WIDE) == first
     assert site.change(WIDE.replace("10.9.", "10.8.")) == first, "the next change must not swap them again"
 
 
-def test_a_later_change_leaves_a_working_address_alone(site, first):
-    mistake = WIDE.replace("libvirt: lan", "libvirt: lan, reserved: 10.1.0.101-10.1.0.110")
-    second = site.change(mistake)
-    site.change(mistake.replace("10.9.", "10.8."))
-    assert site.change(WIDE) == second
+def test_each_old_file_restores_its_addresses_after_two_mistakes(site, first):
+    second = site.change(BLOCKING)
+    assert set(site.change(without([*first.values(), *second.values()])).values()).isdisjoint(second.values())
+    assert site.change(BLOCKING) == second
+    assert site.change(WIDE) == first
     assert site.read().reservations == ()
+
+
+def test_a_released_reservation_renumbers_nothing(site, first):
+    second = site.change(BLOCKING)
+    with site.on() as client:
+        (nic,) = release_vm(client, None, "52:54:00:00:00:01").nics
+    assert (nic.topology, nic.network) == ("site", "web")
+    assert site.change(WIDE) == {**first, "vm1": second["vm1"]}
+
+
+def test_the_upgrade_of_a_host_renumbers_nothing(site, first):
+    second = site.change(BLOCKING)
+    site.apply(WIDE)
+    update = {"op": "update", "table": "Host", "where": [["name", "==", "hv2"]], "row": {"version": "0.9.0"}}
+    transact(site.remote, DATABASE, [update])
+    with site.on() as client:
+        client.prune_recoveries()
+    assert site.report() == second
+
+
+@EACH_MISTAKE
+def test_the_old_file_restores_a_declared_interface(site, mistake):
+    def address(text):
+        interface = site.apply(text + DESK).topology.interface("desk:eth0")
+        site.report(())
+        return interface.ip
+
+    own = address(NARROW)
+    assert address(mistake) == address(mistake.replace("10.9.", "10.7.")) != own
+    assert address(WIDE) == address(WIDE.replace("10.9.", "10.8.")) == own
 
 
 @pytest.mark.parametrize(

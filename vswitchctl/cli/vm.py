@@ -202,6 +202,8 @@ def release(ctx: typer.Context, domain: DomainArgument, json: JsonOption = False
 
     A new VM with the same MAC address then gets the same IP addresses. Run this command on a member of the
     database cluster. The command is refused unless the VM's host is dead.
+
+    If you give a MAC address instead of a VM, the addresses that are reserved for it become free.
     """
     from vswitchctl.model.views.recovery import ReleaseView
 
@@ -211,5 +213,8 @@ def release(ctx: typer.Context, domain: DomainArgument, json: JsonOption = False
         print_json(view)
         return
     for nic in view.nics:
+        if not view.domain:
+            print_text(f"No address is reserved for {nic.mac} in network {nic.network} any more.")
+            continue
         addresses = f" The MAC address keeps {', '.join(nic.addresses)}." if nic.addresses else ""
         print_text(f"Released NIC {nic.mac} of VM {view.domain} in network {nic.network}.{addresses}")

@@ -99,12 +99,10 @@ class JoinedNicRowBuilder:
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
         """The addresses that other hosts have locked, by network and domain."""
         self._reservations: list[Reservation] = []
-        self._generation = 0
 
-    def keep_reservations(self, reservations: Iterable[Reservation], generation: int) -> None:
+    def keep_reservations(self, reservations: Iterable[Reservation]) -> None:
         """Give reserved addresses to their NICs, and to other NICs only if no other address is free."""
         self._reservations = list(usable_reservations(reservations, self._topology))
-        self._generation = generation
 
     def keep_quota(self, own_locks: Iterable[Note]) -> None:
         """Refuse new addresses beyond this host's quota. The database would refuse the whole write."""
@@ -204,7 +202,7 @@ class JoinedNicRowBuilder:
 
     def _address_pool(self, name: str) -> JoinedAddresses:
         if name not in self._address_pools:
-            pool = JoinedAddresses(self._topology, name, self._generation)
+            pool = JoinedAddresses(self._topology, name)
             self._address_pools[name] = pool
             for member in self._reported:
                 if member.network == name:

@@ -154,7 +154,6 @@ class JoinedNicsCommand(IntentCommand):
                 rows, zones = _desired_rows(
                     intent[name], reported.get(name, ()), notes.get(name, NO_NOTES), clock, now,
                     self._host, self.has_quota, frozenset(nics), frozenset(self._known), zones,
-                    intent[name].generation if intent[name].reservations else 0,
                 )  # fmt: skip
                 desired_rows |= rows
         return desired_rows
@@ -201,14 +200,13 @@ def _desired_rows(
     nics: frozenset[JoiningNic],
     known: frozenset[JoinedNic],
     used_zones: frozenset[int],
-    generation: int,
 ) -> tuple[Mapping[Key, JoinedNic], frozenset[int]]:
     """Return a host's rows in one topology, and the conntrack zones that are in use afterwards."""
     claims = Claims(reported, notes, stored.hosts, clock)
     zones = set(used_zones)
     rows = JoinedNicRowBuilder(host, stored, claims.rows, sorted(known), nics, zones)
     rows.avoid([lock for lock in notes.locks.values() if lock.host != host])
-    rows.keep_reservations(notes.reservations, generation)
+    rows.keep_reservations(notes.reservations)
     if has_quota and len(stored.hosts) > 1:
         rows.keep_quota(lock for lock in notes.locks.values() if lock.host == host)
     return {(nic.domain, nic.mac): rows.row(nic) for nic in sorted(nics)}, frozenset(zones)

@@ -11,7 +11,7 @@ from typing import Any
 
 from vswitchctl.intent.assignments import assign_joined_vm, assign_node, delete_rows, guard_column
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.joined_nic_notes import read_notes
+from vswitchctl.intent.joined_nic_notes import read_notes, reservation_note
 from vswitchctl.intent.joined_nic_rows import guard_unchanged_joined_nics
 from vswitchctl.intent.own_rows import moves, read_arrivals, read_joined_nics
 from vswitchctl.intent.replica import Replica
@@ -99,6 +99,20 @@ class ReleaseNicsCommand(IntentCommand):
         for topology, nics in released.items():
             for operation in reserve_nics(tables, intent[topology], nics):
                 txn.add_op(operation)
+
+
+class DeleteReservationsCommand(IntentCommand):
+    """Deletes all reservations of a MAC address."""
+
+    def __init__(self, replica: Replica, mac: str) -> None:
+        self._replica = replica
+        self._mac = mac
+
+    def run_idl(self, txn: Any) -> None:
+        for topology, notes in read_notes(self._replica.tables).items():
+            for reservation in notes.reservations:
+                if reservation.mac == self._mac:
+                    txn.add_op(reservation_note(topology, reservation).deletion())
 
 
 def _is_back_home(vm_moves: list[Move], home: str, base: str) -> bool:

@@ -18,7 +18,12 @@ from vswitchctl.intent.own_rows import (
     read_arrivals,
     read_foreign_tunnel_reports,
 )
-from vswitchctl.intent.recovery_commands import PruneRecoveriesCommand, ReassignVmCommand, ReleaseNicsCommand
+from vswitchctl.intent.recovery_commands import (
+    DeleteReservationsCommand,
+    PruneRecoveriesCommand,
+    ReassignVmCommand,
+    ReleaseNicsCommand,
+)
 from vswitchctl.intent.seals import SealCommand, select_open_handovers
 from vswitchctl.intent.status_commands import (
     ForgetHostCommand,
@@ -189,6 +194,13 @@ class ReportStore(IntentClient):
         Only a cluster member may do this. Raises Unreachable and ApplyError.
         """
         self._connection.execute(ReleaseNicsCommand(self._replica, nics))
+
+    def delete_reservations(self, mac: str) -> None:
+        """Free the IP addresses that are reserved for a MAC address.
+
+        Only a cluster member may do this. Raises Unreachable and ApplyError.
+        """
+        self._connection.execute(DeleteReservationsCommand(self._replica, mac))
 
     def prune_recoveries(self) -> None:
         """Delete the obsolete rows of `reassign_vm` and `release_nics`. Raises Unreachable and ApplyError."""

@@ -6,7 +6,7 @@ docs/design/virtual-machines.md explains the rules.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final
 from uuid import UUID
 
@@ -16,7 +16,8 @@ from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, RESERVATION, read_notes, reservation_note
 from vswitchctl.intent.own_rows import read_joined_nics
 from vswitchctl.intent.row_diff import Operation
-from vswitchctl.intent.tables import MEMBER
+from vswitchctl.intent.tables import HOST, MEMBER
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
@@ -28,10 +29,13 @@ from vswitchctl.topology.addresses.ranges import Span
 from vswitchctl.topology.addresses.reservations import reservation_of, usable_reservations
 
 MAX_PER_NIC: Final = 4
-"""A NIC keeps at most this many reservations in one network, each for other subnets."""
+"""A NIC keeps at most this many reservations in one network, and loses the oldest first."""
 
 MAX_PER_TENANT: Final = 10_000
 """A tenant keeps at most this many reservations in one topology, and loses the oldest first."""
+
+FIRST_RESTORING_RELEASE: Final = (0, 10, 0)
+"""The hosts of earlier releases let a NIC keep its present address instead of a reserved one."""
 
 
 def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reservation]) -> list[Operation]:
@@ -49,7 +53,7 @@ def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reserv
     operations = []
     for old in existing:
         nic = old.network, old.mac
-        is_replaced = nic in added and _subnets(old.addresses) <= _subnets(added[nic].addresses)
+        is_replaced = nic in added and _replaces(added[nic], old)
         if is_replaced or per_nic[nic] >= MAX_PER_NIC or per_tenant[old.tenant] >= MAX_PER_TENANT:
             operations.append(reservation_note(topology, old).deletion())
         else:
@@ -57,6 +61,13 @@ def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reserv
             per_tenant[old.tenant] += 1
     operations += [reservation_note(topology, reservation).insertion() for reservation in added.values()]
     return operations
+
+
+def _replaces(new: Reservation, old: Reservation) -> bool:
+    """An address that a change has taken away waits for its NIC, even if the NIC loses the next one too."""
+    if old.generation:
+        return not _without(old.addresses, new.addresses)
+    return _subnets(old.addresses) <= _subnets(new.addresses)
 
 
 def _subnets(addresses: Iterable[str]) -> set[Span]:
@@ -151,41 +162,65 @@ def delete_orphans(tables: Any, known: Collection[str]) -> Iterator[Operation]:
 
 
 def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
-    """Delete the reservations whose NICs have an address in each of the reserved subnets again."""
-    topology = stored.topology
+    """Delete the reservations whose NICs have their addresses back, or will never get them back."""
+    if not stored.reservations:
+        return
+    # The hosts may not have followed the last change yet, so the rows of its NICs can be outdated.
+    changed = {one.mac for one in stored.reservations if one.generation == stored.generation}
     candidates = []
     for reservation in stored.reservations:
-        if reservation.generation == stored.generation:
-            continue  # The hosts may not have followed this change yet, so their rows can be outdated.
         if reservation.report and UUID(reservation.report) in tables[MEMBER].rows:
             continue  # The NIC has its addresses only through the old row of a removed host.
-        candidates.append(reservation)
+        if reservation.mac not in changed:
+            candidates.append(reservation)
     if not candidates:
         return
-    present = defaultdict[tuple[str, str], list[str]](list)
-    for end, interface in topology.endpoints().items():
-        present[interface.network, topology.endpoint_mac(end)] += interface.ip
-    macs = {mac for _, mac in present}
+    use = _AddressUse(tables, stored)
     for reservation in candidates:
-        if reservation.mac in macs and _is_used(reservation, stored, present):
+        if any(map(use.settles, usable_reservations([reservation], stored.declared))):
             # A concurrent change may have renewed the reservation, which gives it another generation.
-            deletion = reservation_note(topology.name, reservation).deletion()
+            deletion = reservation_note(stored.topology.name, reservation).deletion()
             yield {**deletion, "where": [*deletion["where"], ["since", "==", reservation.generation]]}
 
 
-def _is_used(
-    reservation: Reservation, stored: Stored, present: Mapping[tuple[str, str], Sequence[str]]
-) -> bool:
-    for usable in usable_reservations([reservation], stored.declared):
-        addresses = present.get((usable.network, usable.mac), ())
-        missing = _without(reservation.addresses, addresses)
-        # Directly after the change, the NIC must have the same addresses. Later, the same subnets suffice.
-        if not reservation.is_undone_by(stored.generation):
-            subnets = _subnets(addresses)
-            missing = tuple(text for text in missing if not _is_inside(text, subnets))
-        if not missing:
+class _AddressUse:
+    """The addresses that the interfaces of a topology have now."""
+
+    def __init__(self, tables: Any, stored: Stored) -> None:
+        self._present = defaultdict[tuple[str, str], list[str]](list)
+        self._automatic = set[tuple[str, str]]()
+        for end, interface in stored.topology.endpoints().items():
+            self._present[interface.network, stored.topology.endpoint_mac(end)] += interface.ip
+            declared = stored.declared.interface(end)
+            for address in _without(interface.ip, declared.declared_ip if declared else ()):
+                self._automatic.add((interface.network, strip_prefix_length(address)))
+        self._displaced = defaultdict[tuple[str, str], list[Reservation]](list)
+        for reservation in usable_reservations(stored.reservations, stored.declared):
+            if reservation.generation:
+                self._displaced[reservation.network, reservation.mac].append(reservation)
+        hosts = tables[HOST].rows.values()
+        older = {row.name for row in hosts if parse_version(row.version) < FIRST_RESTORING_RELEASE}
+        self._on_older_hosts = {nic.mac for nic in stored.joined_nics if nic.host in older}
+
+    def settles(self, reservation: Reservation) -> bool:
+        """Check whether a NIC has an address in each reserved subnet, and must not be renumbered later."""
+        nic = reservation.network, reservation.mac
+        present = self._present.get(nic, [])
+        subnets = _subnets(present)
+        if not all(_is_inside(address, subnets) for address in reservation.addresses):
+            return False
+        # The upgrade of an older host must not renumber its VMs.
+        if not reservation.generation or reservation.mac in self._on_older_hosts:
             return True
-    return False
+        regained = set[Span]()
+        for earlier in self._displaced[nic]:
+            if earlier.generation < reservation.generation:
+                regained |= _subnets(_without(present, _without(present, earlier.addresses)))
+        for address in reservation.addresses:
+            is_assigned = (reservation.network, strip_prefix_length(address)) in self._automatic
+            if _without([address], present) and not is_assigned and not _is_inside(address, regained):
+                return False
+        return True
 
 
 def _is_inside(address: str, subnets: Iterable[Span]) -> bool:

@@ -15,13 +15,17 @@ def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) ->
     """Release the NICs of the VM with this name or UUID. Raises NotFound, Conflict and Unreachable.
 
     A new VM often has the same name as the lost VM. A name therefore selects a VM only if all hosts that have
-    a row for that VM are dead.
+    a row for that VM are dead. A MAC address selects its reservations instead.
     """
+    freed = _free_reserved_addresses(store, domain.lower())
+    if freed:
+        return ReleaseView(domain="", uuid="", nics=freed)
     rows = [row for stored in store.read().values() for row in stored.joined_nics]
     uuids = {row.domain for row in rows if domain in (row.domain, row.domain_name)}
     if not uuids:
         raise NotFound(
-            f"no VM with the name or UUID '{domain}' has joined a network by name",
+            f"no VM with the name or UUID '{domain}' has joined a network by name, and no address is "
+            "reserved for such a MAC address",
             "to list the VMs, run 'vswitchctl show nodes'. If the topology file declares the VM, change the "
             "file instead",
         )
@@ -50,4 +54,16 @@ def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) ->
             )
             for nic in nics
         ),
+    )
+
+
+def _free_reserved_addresses(store: Database, mac: str) -> tuple[ReleasedNic, ...]:
+    networks = set[tuple[str, str]]()
+    for name, stored in store.read().items():
+        networks.update((name, one.network) for one in stored.reservations if one.mac == mac)
+    if networks:
+        store.delete_reservations(mac)
+    return tuple(
+        ReleasedNic(topology=topology, network=network, mac=mac, addresses=())
+        for topology, network in sorted(networks)
     )

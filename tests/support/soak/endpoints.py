@@ -103,7 +103,12 @@ def check_addresses(site: Site, endpoints: Sequence[Endpoint]) -> None:
     for vm in addresses.keys() & site.vm_addresses.keys():
         (old, since), (new, _) = site.vm_addresses[vm], addresses[vm]
         documents = [site.histories[MAIN].documents[number] for number in range(since, generation + 1)]
-        if len({_address_conditions(document, vm, old) for document in documents}) == 1:
+        # A VM also returns to an address that a document has taken from it and a later one gives back.
+        conditions = {
+            (_address_conditions(document, vm, old), _address_conditions(document, vm, new))
+            for document in documents
+        }
+        if len(conditions) == 1:
             assert new == old, f"the address of {vm} has changed from {old} to {new} since generation {since}"
     site.vm_addresses = addresses
 

@@ -74,5 +74,7 @@ def release(domain: str, host: HostDep) -> ReleaseView:
 
     A new VM with the same MAC address gets the same IP addresses. Send the request to a member of the
     database cluster. The request is refused unless the VM's host is dead.
+
+    If you give a MAC address instead of a VM, the addresses that are reserved for it become free.
     """
     return host.recovery.release(domain)

@@ -20,7 +20,3 @@ class Reservation(NamedTuple):
     tenant: str = ""
     generation: int = 0
     report: str = ""
-
-    def is_undone_by(self, generation: int) -> bool:
-        """Check whether a generation directly follows the change that took the addresses away."""
-        return self.generation > 0 and generation == self.generation + 1

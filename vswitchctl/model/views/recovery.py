@@ -27,6 +27,6 @@ class ReleasedNic(View):
 class ReleaseView(View):
     """The released NICs of a VM that was lost with its host."""
 
-    domain: str = Field(description="The name of the VM in libvirt.")
+    domain: str = Field(description="The name of the VM in libvirt, or empty if a MAC address was given.")
     uuid: str
     nics: tuple[ReleasedNic, ...]

@@ -43,7 +43,7 @@ def renumbered_joined_nics(stored: Stored, topology: Topology) -> tuple[JoinedNi
 
     @cache
     def addresses_of(network: str) -> JoinedAddresses:
-        addresses = JoinedAddresses(topology, network, stored.generation + 1)
+        addresses = JoinedAddresses(topology, network)
         for member in members:
             if member.network == network:
                 addresses.hold((member.domain, member.mac), member.ip.split())

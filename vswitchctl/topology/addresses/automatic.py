@@ -78,6 +78,12 @@ class NetworkAddresses:
             for pool in self._pools.pools:
                 pool.forget_used()
 
+    def allows(self, mac: str, address: str) -> bool:
+        """Check whether an interface could keep an address, because it is neither blocked nor held."""
+        pools = self._pools.group_by_pool([address]) if self._pools else {}
+        kept = (pool.held(mac, [address], self._holders) for pool in pools)
+        return strip_prefix_length(address) in map(strip_prefix_length, kept)
+
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
 
@@ -114,7 +120,10 @@ def _has_automatic_interface(topology: Topology) -> bool:
 
 
 def with_chosen_addresses(
-    topology: Topology, former: Topology | None = None, taken: Taken = NONE_TAKEN
+    topology: Topology,
+    former: Topology | None = None,
+    taken: Taken = NONE_TAKEN,
+    restored: Mapping[tuple[str, str], Sequence[str]] = MappingProxyType({}),
 ) -> Topology:
     """Return the topology with addresses assigned to all interfaces that have `ip: auto`.
 
@@ -123,6 +132,7 @@ def with_chosen_addresses(
 
     - `former` is the previous version of the topology. Existing interfaces keep their addresses.
     - `taken` lists additional IP addresses in use. Each is reserved for the MAC address that uses it.
+    - `restored` maps a network and a MAC address to addresses that come before those in `former`.
     """
     interfaces = topology.endpoints() if _has_automatic_interface(topology) else {}
     automatic = {end: interface for end, interface in interfaces.items() if interface.chosen is not None}
@@ -156,8 +166,10 @@ def with_chosen_addresses(
         mac = macs[end]
         group_by_pool = networks[interface.network].group_by_pool
         static_by_pool = group_by_pool(interface.declared_ip)
+        # The new topology has addresses of its own if it comes from a rollback or an export.
+        preferred = (*(interface.chosen or ()), *restored.get((interface.network, mac), ()))
         previous_by_pool = group_by_pool(
-            (*previous_addresses.of(end, interface, mac), *taken_by_mac[interface.network, mac])
+            (*preferred, *previous_addresses.of(end, interface, mac), *taken_by_mac[interface.network, mac])
         )
         for pool in pools[interface.network]:
             if pool in static_by_pool:
@@ -238,17 +250,11 @@ class _PreviousAddresses:
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
-        """Return the IP addresses that an interface had before, in order of preference for reuse.
-
-        Addresses recorded in the new topology come first. They exist if that topology comes from a rollback
-        or an export. Addresses from the currently stored topology come second.
-        """
-        supplied_addresses = interface.chosen or ()
         if self._former is None:
-            return supplied_addresses
+            return ()
         stored_interface = self._former.interface(end)
         if stored_interface is not None and self._is_same_network(stored_interface, interface):
-            return (*supplied_addresses, *stored_interface.ip)
+            return stored_interface.ip
         if self._by_mac is None:
             renamed = (
                 (name, former_interface)
@@ -259,7 +265,7 @@ class _PreviousAddresses:
                 (former_interface.network, self._former.endpoint_mac(name)): former_interface.ip
                 for name, former_interface in renamed
             }
-        return (*supplied_addresses, *self._by_mac.get((interface.network, mac), ()))
+        return self._by_mac.get((interface.network, mac), ())
 
     def _is_same_network(self, old: Interface, new: Interface) -> bool:
         """Check whether an interface stays in its network, which may have been renamed."""

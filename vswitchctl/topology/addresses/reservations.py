@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from ipaddress import ip_address
 
 from vswitchctl.errors import Conflict
@@ -83,7 +84,7 @@ def reservation_of(nic: JoinedNic, topology: Topology) -> Reservation:
 
 
 def with_free_addresses(
-    topology: Topology, before: Topology, nics: Sequence[JoinedNic], reservations: Iterable[Reservation]
+    topology: Topology, before: Topology, nics: Sequence[JoinedNic], reservations: Sequence[Reservation]
 ) -> Topology:
     """Assign addresses for `ip: auto` that no joined NIC has, and avoid reserved addresses if possible.
 
@@ -98,11 +99,38 @@ def with_free_addresses(
     for interface in before.endpoints().values():
         in_use.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
     avoided = {address: mac for address, mac in reserved.items() if address not in in_use}
-    with suppress(NoAddressLeft):
-        return with_chosen_addresses(topology, before, {**avoided, **taken})
     macs = set(map(topology.endpoint_mac, topology.endpoints()))
+    own = [reservation for reservation in reservations if reservation.mac in macs]
+    restored = _find_restored(topology, before, own)
+    with suppress(NoAddressLeft):
+        return with_chosen_addresses(topology, before, {**avoided, **taken}, restored)
     returning = {address: mac for address, mac in avoided.items() if mac in macs}
-    return with_chosen_addresses(topology, before, {**returning, **taken})
+    return with_chosen_addresses(topology, before, {**returning, **taken}, restored)
+
+
+def _find_restored(
+    topology: Topology, before: Topology, reservations: Sequence[Reservation]
+) -> dict[tuple[str, str], list[str]]:
+    """Return the addresses that changes have taken away and `before` still withholds, by network and MAC."""
+    restored = defaultdict[tuple[str, str], list[str]](list)
+    if not reservations:
+        return restored
+    automatic = set[tuple[str, str]]()
+    for interface in before.endpoints().values():
+        automatic.update((interface.network, strip_prefix_length(ip)) for ip in interface.chosen or ())
+    addresses_of = cache(partial(NetworkAddresses, before))
+    for network, mac, addresses, *_ in oldest_first(usable_reservations(reservations, topology)):
+        for address in addresses:
+            is_given_away = (network, strip_prefix_length(address)) in automatic
+            if not is_given_away and not addresses_of(network).allows(mac, address):
+                restored[network, mac].append(address)
+    return restored
+
+
+def oldest_first(reservations: Iterable[Reservation]) -> list[Reservation]:
+    """Return the reservations that changes have made, in the order in which a NIC prefers them."""
+    displaced = (reservation for reservation in reservations if reservation.generation)
+    return sorted(displaced, key=lambda reservation: reservation.generation)
 
 
 def yielded_reservations(
@@ -132,10 +160,9 @@ def describe_yielded(reserved: Taken, network: str, mac: str, addresses: Iterabl
 class JoinedAddresses(NetworkAddresses):
     """Assigns the addresses of one network to joined NICs. The hosts and the plan use the same rules."""
 
-    def __init__(self, topology: Topology, network: str, generation: int) -> None:
+    def __init__(self, topology: Topology, network: str) -> None:
         super().__init__(topology, network)
         self._network = network
-        self._generation = generation
         self._reservations = defaultdict[str, list[Reservation]](list)
 
     def reserve(self, usable: Iterable[Reservation]) -> None:
@@ -150,15 +177,12 @@ class JoinedAddresses(NetworkAddresses):
     ) -> tuple[str, ...]:
         """Return the addresses of a NIC, or raise Conflict if a subnet is full.
 
-        The NIC's `current` addresses come before its reserved ones, unless the change that replaced those has
-        just been undone. `former` addresses come last.
+        The addresses that changes have taken away come first, then the NIC's `current` ones, then its other
+        reserved ones, and last its `former` ones.
         """
-        reserved: list[str] = []
-        restored: list[str] = []
-        for reservation in self._reservations.get(mac, ()):
-            reserved += reservation.addresses
-            if reservation.is_undone_by(self._generation):
-                restored += reservation.addresses
+        own = self._reservations.get(mac, ())
+        reserved = [address for reservation in own for address in reservation.addresses]
+        restored = [address for reservation in oldest_first(own) for address in reservation.addresses]
         if reserved:
             self.release((_RESERVED, mac), reserved)
         kept = [*restored, *current, *reserved, *former]
