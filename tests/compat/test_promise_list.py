@@ -32,3 +32,11 @@ def test_a_release_adds_its_new_promises_and_keeps_all_earlier_ones(tmp_path: Pa
     assert list(read_releases(tmp_path).items()) == [("v9", "9.0.0"), ("v10", "10.0.0"), ("v11", "11.0.0")]
     assert promises_up_to("v9", tmp_path) == first
     assert promises_up_to("v10", tmp_path) == first | node("key mac", requires_only([]))
+
+
+def test_a_release_takes_over_the_promises_that_were_made_ahead_of_it(tmp_path: Path) -> None:
+    (tmp_path / "releases.txt").write_text("v9 9.0.0\n")
+    (tmp_path / "promises.txt").write_text("file | Node | key mac | next\n")
+    assert promises_up_to("v9", tmp_path) == set()
+    add_release(tmp_path, "v10", "10.0.0", node("key mac"))
+    assert promises_up_to("v10", tmp_path) == node("key mac")

@@ -10,7 +10,8 @@ import pytest
 
 from tests.support.promises.comparison import broken_promises
 from tests.support.promises.interfaces import current_promises
-from tests.support.promises.promise_list import COMPAT, FORMATS, read_promises, read_releases
+from tests.support.promises.promise_list import COMPAT, FORMATS, NEXT_RELEASE, read_promises, read_releases
+from vswitchctl.client import Client
 
 
 def test_the_code_keeps_every_released_promise() -> None:
@@ -26,4 +27,10 @@ def test_the_list_has_promises_of_every_kind() -> None:
 def test_the_lists_and_the_folders_name_the_same_releases() -> None:
     folders = {path.name for path in COMPAT.iterdir() if path.is_dir() and path.name[0] != "_"}
     assert folders == {*read_releases(), FORMATS.name}
-    assert set(read_promises().values()) <= folders
+    assert set(read_promises().values()) <= {*folders, NEXT_RELEASE}
+
+
+def test_a_method_of_the_client_cannot_be_removed(monkeypatch: pytest.MonkeyPatch) -> None:
+    promised = {one: first for one, first in read_promises().items() if "vswitchctl.client" in one.subject}
+    monkeypatch.delattr(Client, "flows")
+    assert "vswitchctl.client:Client.flows" in broken_promises(promised, ())[0]

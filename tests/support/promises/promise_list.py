@@ -6,7 +6,7 @@ sorted, and each of its lines has a kind, a subject, a claim and the release tha
     command | vswitchctl apply | parameter yes --yes | 2fbbe77
 
 A claim holds if the current code makes the same claim. The exception is `requires only`, which also holds if
-the current code requires less.
+the current code requires less. A promise that is made between two releases has the release `next`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from tests.support.paths import ROOT
 COMPAT = ROOT / "tests/compat"
 FORMATS = COMPAT / "formats"
 SEPARATOR = " | "
+NEXT_RELEASE = "next"
 EXISTS = "exists"
 REQUIRES_ONLY = "requires only"
 
@@ -82,11 +83,12 @@ def promises_up_to(release: str, directory: Path = COMPAT) -> set[Promise]:
 
 
 def add_release(directory: Path, release: str, version: str, promises: Iterable[Promise]) -> None:
-    """Add a release and those of its promises that are new. No line is changed or removed."""
+    """Add a release and those of its promises that are new. It takes over those of `next`."""
     releases, listed = {}, {}
     if (directory / "releases.txt").exists():
         releases, listed = read_releases(directory), read_promises(directory)
     releases.setdefault(release, version)
+    listed |= {promise: release for promise, first in listed.items() if first == NEXT_RELEASE}
     listed |= dict.fromkeys(not_implied(promises, by=set(listed)), release)
     _write_lines(directory / "releases.txt", map(" ".join, releases.items()))
     _write_lines(directory / "promises.txt", (SEPARATOR.join((*one, listed[one])) for one in sorted(listed)))
