@@ -18,17 +18,18 @@ import pytest
 import yaml
 
 from tests.support import documents
+from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from tests.support.scenarios.ryu_apps import GUIDE, HUB, PLUG_IN, controller
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
+from vswitchctl.cli.common import client as command_line
+from vswitchctl.cli.common.remote import Remote
 from vswitchctl.client import Client
 from vswitchctl.errors import Forbidden
 
 stack = fresh_stack
-
-GUIDE = "docs/how-to/run-an-openflow-app.md"
-HUB, PLUG_IN = (block.text for block in documents.blocks("python", GUIDE))
 
 LINKS = """
 from ryu.controller.handler import set_ev_cls
@@ -45,6 +46,23 @@ class Links(app_manager.RyuApp):
         except hub.Timeout:
             for link in api.get_all_link(self):
                 print("link", link.src.dpid, link.src.port_no, link.dst.dpid, link.dst.port_no)
+"""
+
+WIPE = """
+from ryu.base import app_manager
+from ryu.controller import handler, ofp_event
+
+class Wipe(app_manager.RyuApp):
+    OFP_VERSIONS = [4]
+
+    @handler.set_ev_cls(ofp_event.EventOFPSwitchFeatures, handler.CONFIG_DISPATCHER)
+    def connected(self, event):
+        bridge = event.msg.datapath
+        ofp = bridge.ofproto
+        parser = bridge.ofproto_parser
+        anywhere = {"table_id": ofp.OFPTT_ALL, "out_port": ofp.OFPP_ANY, "out_group": ofp.OFPG_ANY}
+        bridge.send_msg(parser.OFPFlowMod(bridge, command=ofp.OFPFC_DELETE, **anywhere))
+        bridge.send_msg(parser.OFPMeterMod(bridge, ofp.OFPMC_DELETE, meter_id=ofp.OFPM_ALL))
 """
 
 MANAGED = """
@@ -79,24 +97,6 @@ def apply(stack: Stack, directory: Path, topology: dict) -> str:
 
 
 @contextmanager
-def controller(home: Path, sources: dict[str, str], *options: str) -> Iterator[subprocess.Popen]:
-    """Run apps, which print into the file `output`, and kill them at the end."""
-    for name, source in sources.items():
-        (home / name).write_text(source)
-    command = [Path(sys.executable).with_name("vswitchctl"), "app", "run", *sources, *options]
-    environment = {**os.environ, "HOME": str(home)}
-    with (
-        (home / "output").open("w") as output,
-        subprocess.Popen(command, cwd=home, env=environment, stdout=output, stderr=output) as process,
-    ):
-        try:
-            yield process
-        finally:
-            process.kill()
-            print((home / "output").read_text())
-
-
-@contextmanager
 def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
     """Ping 50 times a second. Afterwards, the list has the sequence number of each reply."""
     replies: list[int] = []
@@ -112,6 +112,7 @@ def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
         replies += map(int, re.findall(r"icmp_seq=(\d+) ttl", output.read()))
 
 
+@pytest.mark.both_datapaths
 def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path) -> None:
     topology = with_managed_part(guide_topology(tmp_path))
     assert "decides what passes s1, s2" in apply(stack, tmp_path, topology)
@@ -157,12 +158,14 @@ def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path)
 
     for name in ("s1", "s2"):
         topology["nodes"][name] = {"kind": "bridge"}
-    apply(stack, tmp_path, topology)
+    stack.ofctl("mod-port", "s1", "2", "no-forward")  # An app for the spanning tree blocks ports in this way.
+    assert "until vswitchctl has installed new flows" in apply(stack, tmp_path, topology)
     until_pinged("h1", "10.9.0.1", "the daemon has taken the bridges over")
     stack.cli("verify", "sdn")
     until(lambda: not list(stack.rundir.glob("*.controller")), "the link to the socket is gone")
 
-    apply(stack, tmp_path, with_managed_part(guide_topology(tmp_path)))
+    output = apply(stack, tmp_path, with_managed_part(guide_topology(tmp_path)))
+    assert "until its controller has installed new flows" in output
     assert stack.json("flows", "s1") == []
 
 
@@ -173,8 +176,8 @@ def test_a_tenant_loses_no_packet_while_a_controller_comes_and_goes(stack: Stack
     with counted_pings("m1", "10.9.0.1") as replies:
         with controller(tmp_path, {"hub.py": HUB}):
             until_pinged("h1", "10.0.0.2", "the controller has started")
-            for bridge in ("s1", "s2"):
-                stack.ofctl("del-flows", bridge)
+        with controller(tmp_path, {"wipe.py": WIPE}):
+            until(lambda: not stack.get("/flows?bridge=s1"), "the app has deleted all flows")
             assert not pings("h1", "10.0.0.2")
         with controller(tmp_path, {"hub.py": HUB}):
             until_pinged("h1", "10.0.0.2", "the controller has started after its crash")
@@ -226,6 +229,36 @@ def test_only_an_administrator_sets_a_controller(stack: Stack, tmp_path: Path) -
         file.write_text(yaml.safe_dump(topology))
         with pytest.raises(Forbidden, match="admin"):
             operator.apply(file)
+    stack.apply(file)
+    remote = Remote(f"https://{address}", token, stack.state_dir / "pki/ca.crt")
+    with command_line.Client(remote) as api, pytest.raises(Forbidden, match="admin"):
+        api.rollback("sdn", 1)
+
+
+def test_a_bridge_reaches_its_controller_with_tls(stack: Stack, tmp_path: Path) -> None:
+    for name in ("switch", "app"):
+        files = ("-keyout", f"{tmp_path}/{name}.key", "-out", f"{tmp_path}/{name}.crt")
+        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}", *files)
+    address = "ssl:127.0.0.1:6653"
+    topology = guide_topology(tmp_path)
+    for name in ("s1", "s2"):
+        topology["nodes"][name]["controller"] = address
+    apply(stack, tmp_path, topology)
+    assert "set-ssl" in stack.cli("status", code=1)
+    stack.vsctl("set-ssl", f"{tmp_path}/switch.key", f"{tmp_path}/switch.crt", f"{tmp_path}/app.crt")
+    tls = ("--key", "app.key", "--certificate", "app.crt", "--switch-ca", "switch.crt")
+    with controller(tmp_path, {"hub.py": HUB}, "--listen", address, *tls):
+        until_pinged("h1", "10.0.0.2", "the hub carries packets")
+
+
+def test_deleting_the_networks_deletes_the_link_to_the_socket(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, guide_topology(tmp_path))
+    assert list(stack.rundir.glob("*.controller"))
+    for step in ("stop-daemon", "delete-networks"):
+        run(sys.executable, "-m", "vswitchctl.cli.uninstall", step, env=stack.env)
+    assert not list(stack.rundir.glob("*.controller"))
+    stack.cli("up")
+    until(lambda: list(stack.rundir.glob("*.controller")), "the stored topology has its link again")
 
 
 def test_the_plug_in_of_the_guide_drops_telnet(stack: Stack, tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.libvirt_networks.device_mtus import restore_original_mtus
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
+from vswitchctl.model.document.controllers import LINK_PATTERN
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
 from vswitchctl.pipeline.app import load_apps
@@ -39,6 +40,8 @@ def delete_networks(settings: Settings) -> list[str]:
     """
     settings.make_directories()
     has_switch = _start_switch(settings)
+    for link in settings.ovs_rundir.glob(LINK_PATTERN):  # The system's run directory outlives a purge.
+        link.unlink()
     has_libvirt = _can_load_libvirt()
     if has_switch and has_libvirt:
         return _delete_with_loop(settings) + _undo_host_settings(settings)

@@ -4,8 +4,19 @@ from __future__ import annotations
 
 from vswitchctl.errors import Forbidden
 from vswitchctl.intent.prepared import Basis, Prepare, Prepared
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.tokens import CALLER, Role
 from vswitchctl.topology.queries.controllers import controlled_bridges
+
+
+def _controllers(stored: Stored) -> dict[str, tuple[str | None, str]]:
+    """Return the controller and the host of each bridge. The key `host` is often absent."""
+    controllers = {}
+    for name, bridge in controlled_bridges(stored.topology).items():
+        host = placement(stored.topology).get(name) or stored.home
+        controllers[name] = bridge.controller, host
+    return controllers
 
 
 def guarding_controllers(prepare: Prepare) -> Prepare:
@@ -16,13 +27,12 @@ def guarding_controllers(prepare: Prepare) -> Prepare:
 
     def guarded(basis: Basis) -> Prepared:
         prepared = prepare(basis)
-        before = controlled_bridges(basis.stored.topology)
-        for name, bridge in controlled_bridges(prepared.after.topology).items():
-            former = before.get(name)
-            if former is None or (former.controller, former.host) != (bridge.controller, bridge.host):
+        before = _controllers(basis.stored)
+        for name, controller in _controllers(prepared.after).items():
+            if before.get(name) != controller:
                 raise Forbidden(
-                    f"setting the controller of bridge '{name}' needs the role admin, because a controller "
-                    "can affect the connections of all tenants on its host",
+                    f"setting or moving the controller of bridge '{name}' needs the role admin, because a "
+                    "controller can affect the connections of all tenants on its host",
                     "ask an administrator to apply this change",
                 )
         return prepared

@@ -129,6 +129,30 @@ def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterabl
     return [change for change in removals if change.kind is Kind.PORT and change.key.bridge in moving]
 
 
+def removals_before_handover(changes: Iterable[Change], ovs: ObservedOvs) -> list[Change]:
+    """Return the changes that remove all ports of the bridges that gain or lose a user's controller.
+
+    A controller must not get the ports that are about to leave its bridge. And a port that it has blocked
+    with OFPT_PORT_MOD would stay blocked, because Open vSwitch keeps that setting until it closes the port.
+    """
+    bridges = set[str]()
+    for change in changes:
+        is_update = change.kind is Kind.BRIDGE and change.action is Action.CHANGE
+        if is_update and bool(change.observed.controller) != bool(change.desired.controller):
+            bridges.add(change.key)
+    if not bridges:
+        return []
+    ports = ovs.owned.ports
+    # The other end of a patch port must go too, because its flows trust the bridge's VLAN tags.
+    peers = {port.peer for key, port in ports.items() if key.bridge in bridges}
+    reason = "the bridge gains or loses its controller"
+    return [
+        Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, reason)
+        for key, port in ports.items()
+        if key.bridge in bridges or key.name in peers
+    ]
+
+
 def removals_before_bridging(removals: Iterable[Change], links: Iterable[Change]) -> list[Change]:
     """Select the port removals that must run before the ports' devices join a Linux bridge.
 

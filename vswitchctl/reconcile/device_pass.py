@@ -20,6 +20,7 @@ from vswitchctl.reconcile.device_diff import (
     recreates_port_device,
     removals_before_bridging,
     removals_before_datapath_change,
+    removals_before_handover,
 )
 from vswitchctl.reconcile.faulty_topologies import without_held_pairs
 from vswitchctl.reconcile.flow_pass import FlowPass
@@ -141,6 +142,10 @@ class DevicePass:
         plan = self._initial_plan
         ovs = self._state.ovs
         netlink = self._state.netlink
+        handed_over = removals_before_handover(plan.ovs_up, self.ovs)
+        if handed_over:
+            plan = self._close_ports(handed_over)
+            self._state.protection.repair()  # A device that has left the kernel datapath needs a filter.
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
         self._apply(
             "bridges", ovs.apply, [*removals_before_datapath_change(plan.ovs_down, bridges), *bridges]
@@ -156,10 +161,7 @@ class DevicePass:
             plan = self._plan()
         stale = self._state.stale_ports(self.netlink, self.ovs)
         if stale:
-            self._apply("ports to reopen", ovs.apply, stale)
-            ovs.wait_applied(OFPORT_TIMEOUT)
-            plan = self._plan()
-            self._count_as_gone({change.key for change in stale} - self.ovs.ofports.keys())
+            plan = self._close_ports(stale)
         ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
         ports = [
             change for change in ports if not disconnects_host(change, self.desired.netlink, netlink.read)
@@ -192,6 +194,14 @@ class DevicePass:
             # The namespace and the devices of a service belong to its network.
             moved = any(Section.NETWORKS.has(owner.entity) for owner in self._tried)
             self._failures |= self._state.services.bring(self.desired.services, moved=moved)
+
+    def _close_ports(self, removals: Sequence[Change]) -> WiringPlan:
+        """Remove ports, and return a new plan, which adds those again that are still wanted."""
+        self._apply("ports to reopen", self._state.ovs.apply, removals)
+        self._state.ovs.wait_applied(OFPORT_TIMEOUT)
+        plan = self._plan()
+        self._count_as_gone({change.key for change in removals} - self.ovs.ofports.keys())
+        return plan
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
         """Record the given ports as missing at the start of this reconcile pass.

@@ -100,6 +100,8 @@ class FlowPass:
         self._plan(desired, {*existing, *bridges})
         self._recheck_lost_zones()
         for bridge in bridges:
+            if bridge in self._controlled:
+                continue
             try:
                 self._update_meters(bridge)
                 self._update_flows(bridge)

@@ -99,9 +99,13 @@ def _parse_bridge(row: Any) -> BridgeRow:
     owner = row_owner(row)
     if owner is None:
         return BridgeRow(name, None)
-    target = "".join(controller.target for controller in row.controller[:1])
-    listens = target if target.startswith(("ptcp:", "pssl:", "punix:")) else ""
-    controller = "" if listens else target
+    listens = ""  # The target of another program is reported here too, so that it is removed.
+    controller = ""
+    for first in row.controller[:1]:
+        if row_owner(first) is None or first.target.startswith(("ptcp:", "pssl:")):
+            listens = first.target
+        else:
+            controller = first.target
     dpid = chosen_dpid(row, owner) if controller else 0
     drift = ", ".join(bridge_drift(row, owner, name, dpid))
     hwaddr = row.other_config.get("hwaddr", "") if carries_tunnels(owner) else ""

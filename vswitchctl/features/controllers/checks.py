@@ -8,7 +8,7 @@ from typing import Final
 from vswitchctl.model.document.nodes import has_controller
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Bridge, HostPort, Interface, Namespace, Node, Vm
+from vswitchctl.model.topology import Bridge, HostPort, Interface, Namespace, Network, Node, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.graph.components import components
@@ -16,6 +16,8 @@ from vswitchctl.topology.queries.controllers import controlled_bridges, controll
 
 DEVICE_KEYS: Final = frozenset({"description", "network", "ip", "chosen", "mac", "mtu", "port_security"})
 """The keys of an interface that need no flows. Any other key, even a future one, is refused."""
+
+FLOW_KEYS_OF_NETWORK: Final = ("dhcp", "libvirt", "storm")
 
 
 def check_keys(subject: Subject) -> Iterator[Issue]:
@@ -47,12 +49,15 @@ def _check_network(subject: Subject, name: str, bridge: Bridge) -> Iterator[Issu
     path = ("nodes", name, "network")
     yield from subject.unknown("networks", bridge.network, path)
     network = subject.network(bridge.network)
-    if network is not None and (network.dhcp is not None or network.libvirt):
-        message = (
-            f"network '{bridge.network}' has the key 'dhcp' or 'libvirt', which vswitchctl cannot serve on a "
-            "bridge with a controller"
-        )
-        yield Issue(path, message, "give the bridge a network without these keys, and route between them")
+    if network is None:
+        return
+    for key in FLOW_KEYS_OF_NETWORK:
+        if getattr(network, key) != Network.model_fields[key].get_default():
+            message = (
+                f"network '{bridge.network}' has the key '{key}', which vswitchctl cannot serve on a bridge "
+                "with a controller"
+            )
+            yield Issue(path, message, "give the bridge a network without this key, and route between them")
 
 
 def check_interfaces(subject: Subject) -> Iterator[Issue]:

@@ -20,6 +20,12 @@ def _connected_bridges(remote: str) -> set[str]:
     return {row["name"] for row in rows["Bridge"] if connected.intersection(as_list(row["controller"]))}
 
 
+def _remedy(controller: str, host: str) -> str:
+    if controller.startswith("ssl:"):
+        return f"Start the controller, and give Open vSwitch on host {host} a certificate: ovs-vsctl set-ssl"
+    return f"Start the controller on host {host}, for example with: vswitchctl app run"
+
+
 def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
     bridges = {name: spec for name, spec in snapshot.last_pass.desired.ovs.bridges.items() if spec.controller}
     if not bridges:
@@ -42,7 +48,7 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
                 health=Health.DEGRADED,
                 reason=f"bridge {name} is not connected to its controller {node.controller}, so it forwards "
                 "only what its present flows allow",
-                remedy=f"Start the controller on host {snapshot.host}, for example with: vswitchctl app run",
+                remedy=_remedy(node.controller or "", snapshot.host),
                 source=stored.source(owner.entity),
                 cause=f"controller:{snapshot.host}:{node.controller}",
             )

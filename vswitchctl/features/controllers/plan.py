@@ -8,9 +8,10 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Bridge, Topology
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
+from vswitchctl.planning.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
 
@@ -50,4 +51,25 @@ def warn_of_controllers(topology: Topology, stored: Stored | None) -> Iterator[W
             )
 
 
-HOOKS = PlanHooks(refuse_on_host=refuse_taken_dpids, change_warnings=warn_of_controllers)
+def list_handovers(change: HostChange) -> Iterator[InterruptionView]:
+    """Yield an interruption for each bridge that stays, but gains or loses its controller."""
+    if change.after is None:
+        return
+    old = change.before.topology
+    new = change.after.topology
+    controlled = controlled_bridges(new)
+    for name in sorted(controlled_bridges(old).keys() ^ controlled.keys()):
+        if type(old.nodes.get(name)) is not Bridge or type(new.nodes.get(name)) is not Bridge:
+            continue
+        installer = "its controller" if name in controlled else "vswitchctl"
+        yield InterruptionView(
+            kind=InterruptionKind.RECREATED,
+            entity=Section.NODES.id(name),
+            message=f"recreates the ports of bridge '{name}' and deletes its flows, which stops the traffic "
+            f"across it until {installer} has installed new flows",
+        )
+
+
+HOOKS = PlanHooks(
+    refuse_on_host=refuse_taken_dpids, change_warnings=warn_of_controllers, interruptions=list_handovers
+)

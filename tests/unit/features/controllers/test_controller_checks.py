@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
+from functools import partial
+
 import pytest
 import yaml
 
 from tests.support.manual_examples import merged
+from tests.support.samples.prepared import basis_of, prepared
 from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.errors import Conflict, Forbidden
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.views.tokens import CALLER, Caller, Role
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.controller_access import guarding_controllers
+from vswitchctl.planning.prepare import prepare
+from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology import load_text
 
 TOPOLOGY = """
@@ -39,6 +50,7 @@ def test_controlled_bridges_may_form_a_loop() -> None:
         ("nodes: {h1: {interfaces: {eth0: {acls: open}}}}", "cannot enforce the key 'acls'"),
         ("nodes: {h1: {interfaces: {eth0: {qos: slow}}}}", "cannot enforce the key 'qos'"),
         ("networks: {lan: {dhcp: true}}", "cannot serve"),
+        ("networks: {lan: {storm: {broadcast: 100pps}}}", "key 'storm', which vswitchctl cannot serve"),
         ("nodes: {s2: {network: other}}", "carries only network"),
         ("nodes: {s2: {network: null}}", "must name"),
         ("nodes: {s2: {network: lna}}", "unknown network"),
@@ -72,3 +84,22 @@ expect:
     statuses = [(placed.kind, outcome.status) for placed, outcome in decide_assertions(topology).items()]
     # h1 has no port security, so it can use the address of h2.
     assert sorted(statuses) == [("always", "undecided"), ("never", "broken"), ("never", "holds")]
+
+
+def request_on(host: str) -> DocumentRequest:
+    topology = load_text(f"{TOPOLOGY}hosts: [{host}]").require()
+    return DocumentRequest(TopologyDocument(topology=topology))
+
+
+def test_an_operator_cannot_move_a_controller_by_changing_the_only_host() -> None:
+    basis = basis_of("sdn", prepared(request_on("hv1")))
+    operator = copy_context()
+    operator.run(CALLER.set, Caller("token", Role.OPERATOR))
+    operator.run(guarding_controllers, partial(prepare, request_on("hv1")))(basis)
+    with pytest.raises(Forbidden, match="admin"):
+        operator.run(guarding_controllers, partial(prepare, request_on("hv2")))(basis)
+
+
+def test_a_controller_is_refused_while_any_host_has_an_older_release() -> None:
+    with pytest.raises(Conflict, match="hv2"):
+        prepared(request_on("hv1"), hosts={"hv2": StoredHost("hv2", "0.9.0")})

@@ -1,0 +1,33 @@
+"""The apps of the guide on OpenFlow apps, and a controller that runs them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.support import documents
+
+GUIDE = "docs/how-to/run-an-openflow-app.md"
+HUB, PLUG_IN = (block.text for block in documents.blocks("python", GUIDE))
+
+
+@contextmanager
+def controller(home: Path, sources: dict[str, str], *options: str) -> Iterator[subprocess.Popen]:
+    """Run apps, which print into the file `output`, and kill them at the end."""
+    for name, source in sources.items():
+        (home / name).write_text(source)
+    command = [Path(sys.executable).with_name("vswitchctl"), "app", "run", *sources, *options]
+    environment = {**os.environ, "HOME": str(home)}
+    with (
+        (home / "output").open("w") as output,
+        subprocess.Popen(command, cwd=home, env=environment, stdout=output, stderr=output) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.kill()
+            print((home / "output").read_text())
