@@ -10,7 +10,7 @@ import pytest
 from tests.support.installed.sockets import listen, open_socket
 from tests.support.lab.nat_site import FIRST, FLOATING, SECOND, SERVER, TOPOLOGY, WITH_APP, NatSite
 from tests.support.waiting import until
-from vswitchctl.features.lan.elector import HANDOVER_TIME, PROBATION_TIME
+from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME, PROBATION_TIME
 from vswitchctl.runtime.time_scale import scaled
 
 

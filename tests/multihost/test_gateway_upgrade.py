@@ -10,7 +10,8 @@ import pytest
 from tests.support.lab.nat_site import FIRST, SECOND, TOPOLOGY, WITH_APP, NatSite
 from tests.support.lab.releases import installed
 from tests.support.waiting import until
-from vswitchctl.features.lan.elector import HANDOVER_TIME, UPGRADE_TIME
+from vswitchctl.features.lan.elector import UPGRADE_TIME
+from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME
 
 RELEASE_0_9_0 = "9b45ecea"
 
@@ -47,6 +48,13 @@ def test_an_upgrade_moves_no_gateway(
                 lab.apply(TOPOLOGY)
                 time.sleep(HANDOVER_TIME)
         else:
+            # The old host hears nothing in the new network and takes over, so the new host must yield.
+            with lab.dropping("vlan id 103"):
+                lab.apply(WITH_APP)
+                lab.wait_for_active(SECOND)
+                until(lab.nat_works, "both hosts reach the outside")
+                lab.apply(TOPOLOGY)
+                lab.wait_for_active(FIRST)
             lab.site.run("ip", "link", "set", "uplink2-0", "down")
             lab.wait_for_active(SECOND)
             with lab.downloads():

@@ -382,6 +382,8 @@ class Loop:
         try:
             with self._wake:
                 self._begun = self._pass.number + 1
+            for watcher in self._watchers:
+                watcher.begins()
             done, pass_changes = self._pass_once()
             self.state.remember(done.desired)
         except VswitchctlError as error:

@@ -146,6 +146,9 @@ class Watcher:
     The callbacks run in the loop's thread, so they must return quickly and must not raise exceptions.
     """
 
+    def begins(self) -> None:
+        """Handle the start of a reconcile pass. The pass sees the facts that this callback submits."""
+
     def step(self, step: PassStep) -> None:
         """Handle the start of a new step in the running reconcile pass."""
 

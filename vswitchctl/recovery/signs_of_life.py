@@ -14,6 +14,7 @@ from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, list_layouts
 from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.features.lan.election import ids_of
 from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, probe_paths
 from vswitchctl.model.identifiers import split_socket_address
@@ -81,7 +82,7 @@ class Witness:
         }
         if tunnels - snapshot.failed_ports:
             return "the host sends heartbeats in a tunnel"
-        if any(mark(*node) in senders for node in nodes for senders in ovs.heard.values()):
+        if any(ids_of(mark(*node), senders) for node in nodes for senders in ovs.heard.values()):
             return "the host sends heartbeats on the LAN"
         # Only gateway hosts send heartbeats on a LAN, but every switch replies to a VLAN probe.
         paths = []

@@ -1,16 +1,16 @@
-"""A lab of two hosts that share a NAT gateway, with a router outside."""
+"""A lab whose hosts share a NAT gateway, with a router outside."""
 
 from __future__ import annotations
 
 import json
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from tests.support.installed.sockets import listen, open_socket
+from tests.support.installed.sockets import connect, listen, open_socket
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.waiting import until
@@ -44,6 +44,41 @@ WITH_APP = (
 )
 """Release 0.9.0 sends its heartbeats in the network whose name comes first."""
 
+THREE_HOSTS = """
+name: site
+hosts: [hv1, hv2, hv3]
+networks:
+  db: {subnets: 10.2.0.0/24, gateway: 10.2.0.1}
+  mail: {subnets: 10.4.0.0/24, gateway: 10.4.0.1}
+  office: {subnets: 10.5.0.0/24, gateway: 10.5.0.1}
+  outside: {subnets: 198.51.100.0/24, gateway: 198.51.100.10}
+  wan: {subnets: 192.0.2.0/24, gateway: 192.0.2.10}
+routers:
+  edge:
+    networks: [db, mail]
+    outside: outside
+    nat: 198.51.100.10
+    floating: {198.51.100.11: public}
+    routes: [{to: default, via: 198.51.100.1}]
+  other:
+    networks: [office]
+    outside: wan
+    nat: 192.0.2.10
+    routes: [{to: default, via: 192.0.2.1}]
+nodes:
+  rack:
+    kind: lan
+    interface: eno2
+    trunk: {outside: 100, wan: 101, db: 102, mail: 104, office: 105}
+    hosts: all
+  guest: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: db, ip: 10.2.0.11/24}}}
+  public: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: db, ip: 10.2.0.13/24}}}
+  neighbour: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: db, ip: 10.2.0.12/24}}}
+  postbox: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: mail, ip: 10.4.0.11/24}}}
+  desk: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: office, ip: 10.5.0.11/24}}}
+"""
+"""Both NAT routers fail over from hv3 to hv2, and then to hv1."""
+
 SERVER = "203.0.113.5"
 FLOATING = "198.51.100.11"
 FIRST = "hv2"
@@ -51,11 +86,13 @@ SECOND = "hv1"
 
 
 class NatSite(Lab):
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, text: str = TOPOLOGY, order: Sequence[str] = (FIRST, SECOND)) -> None:
         file = directory / "site.yaml"
-        file.write_text(TOPOLOGY)
-        assert [one.host for one in shared_routers(load(file).require())[0].order] == [FIRST, SECOND]
+        file.write_text(text)
+        for router in shared_routers(load(file).require()):
+            assert [one.host for one in router.order] == list(order)
         super().__init__(file)
+        self.order = order
         self.site = Site(self)
 
     def connect_router(self) -> None:
@@ -76,14 +113,14 @@ class NatSite(Lab):
         own = [event for event in events if event["entity"] == f"networks/{network}"]
         return sorted(own, key=lambda event: event["number"])
 
-    def is_active(self, host: str) -> bool:
-        return [event["kind"] for event in self.changes(host)][-1:] == ["gateway.taken"]
+    def is_active(self, host: str, network: str = "outside") -> bool:
+        return [event["kind"] for event in self.changes(host, network)][-1:] == ["gateway.taken"]
 
-    def wait_for_active(self, host: str) -> None:
-        def active_hosts() -> list[str]:
-            return list(filter(self.is_active, (FIRST, SECOND)))
+    def active_hosts(self, network: str = "outside") -> list[str]:
+        return [host for host in self.order if self.is_active(host, network)]
 
-        until(lambda: active_hosts() == [host], f"only {host} translates", scaled(40))
+    def wait_for_active(self, host: str, network: str = "outside") -> None:
+        until(lambda: self.active_hosts(network) == [host], f"only {host} translates", scaled(40))
 
     def apply(self, text: str) -> str:
         self.file.write_text(text)
@@ -105,16 +142,29 @@ class NatSite(Lab):
             self.site.run("nft", "delete table bridge switch")
 
     @contextmanager
-    def downloads(self) -> Iterator[None]:
+    def old_download(self) -> Iterator[None]:
+        """Open one connection before the block, and check afterwards that the server reaches the client."""
+        guest = self.machine(SECOND).path("/run/netns/guest")
+        with (
+            listen(self.site.namespace("router"), SERVER, 0) as server,
+            connect(guest, *server.getsockname(), scaled(10)) as client,
+            server.accept()[0] as accepted,
+        ):
+            yield
+            accepted.sendall(b".")
+            assert client.recv(1) == b"."
+
+    @contextmanager
+    def downloads(self, node: str = "guest", router: str = "router") -> Iterator[None]:
         """Open connections throughout the block, and check afterwards that the server reaches every client.
 
         The clients never send, because their packets would recreate a lost translation.
         """
         stop = threading.Event()
         pairs: list[tuple[socket.socket, socket.socket]] = []
-        guest = self.machine(SECOND).path("/run/netns/guest")
+        guest = self.machine(SECOND).path(f"/run/netns/{node}")
         with ExitStack() as stack:
-            server = stack.enter_context(listen(self.site.namespace("router"), SERVER, 0))
+            server = stack.enter_context(listen(self.site.namespace(router), SERVER, 0))
 
             def open_connections() -> None:
                 while not stop.wait(0.1) and len(pairs) < 450:

@@ -24,7 +24,7 @@ from vswitchctl.features.lan.failover_order import (
 )
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.gateways import Election, Standing
+from vswitchctl.model.state.gateways import Election
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Membership
 from vswitchctl.model.topology import Topology, Uplink
@@ -170,19 +170,23 @@ def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str
 @step(_all_heartbeat_uplinks, local_layout, own_election, compare=True)
 def heartbeat_uplinks(
     uplinks: Sequence[tuple[str, str]], local: Topology, election: Election
-) -> list[tuple[str, str, Standing]]:
-    """Return (uplink, bridge, standing) for each local uplink that sends heartbeats for gateway failover."""
-    return [
-        (uplink, bridge, election.of(uplink).standing) for uplink, bridge in uplinks if uplink in local.nodes
-    ]
+) -> list[tuple[str, str, int]]:
+    """Return (uplink, bridge, heartbeat ID) for each local uplink that takes part in gateway failover."""
+    senders = []
+    for uplink, bridge in uplinks:
+        if uplink in local.nodes:
+            state = election.of(uplink)
+            sender = heartbeat_id(mark(local.name, uplink), state.standing, state.unfit)
+            senders.append((uplink, bridge, sender))
+    return senders
 
 
-def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str, Standing]]) -> None:
-    for uplink, bridge, standing in uplinks:
-        _add_heartbeat_ports(builder, uplink, bridge, standing)
+def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str, int]]) -> None:
+    for uplink, bridge, sender in uplinks:
+        _add_heartbeat_ports(builder, uplink, bridge, sender)
 
 
-def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, standing: Standing) -> None:
+def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, sender: int) -> None:
     """Add the pair of patch ports that sends and receives an uplink's failover heartbeats (CFM).
 
     Flows relay the heartbeats to and from the uplink, which works even if the uplink is a bond.
@@ -191,7 +195,6 @@ def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, stand
         return
     owner = Owner(builder.topology.name, Section.NODES.id(uplink))
     first, second = heartbeat_devices(builder.topology.name, uplink, bridge)
-    sender = heartbeat_id(mark(builder.topology.name, uplink), standing)
     builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
     builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=sender)
 

@@ -6,10 +6,18 @@ its heartbeats. Release 0.9.0 takes such a host for dead, and so reaches the sam
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import NamedTuple
+import zlib
+from collections.abc import Collection, Iterable
+from typing import Final, NamedTuple
 
 from vswitchctl.model.state.gateways import Standing, UplinkElection
+
+_STANDING_BITS: Final = 2
+_NETWORK_BITS: Final = 24
+"""Outside networks that share one of these bits are handed over together."""
+
+_UNFIT: Final = 3
+"""The penalty for lacking a network. Even a host in maintenance does the work better."""
 
 
 class Candidate(NamedTuple):
@@ -36,25 +44,52 @@ class Contest(NamedTuple):
         return self.order[: self.order.index(self.own)]
 
 
-def heartbeat_id(mark: int, standing: Standing) -> int:
-    return mark ^ standing
+def heartbeat_id(mark: int, standing: Standing, unfit: Iterable[str] = ()) -> int:
+    """Return the ID of an uplink's heartbeats. It differs from `mark` in the bits of its handicaps."""
+    handicaps = int(standing)
+    for network in unfit:
+        handicaps |= _network_bit(network)
+    return mark ^ handicaps
+
+
+def _network_bit(network: str) -> int:
+    return 1 << (_STANDING_BITS + zlib.crc32(network.encode()) % _NETWORK_BITS)
+
+
+def _standing(handicaps: int) -> Standing:
+    return Standing(handicaps % (1 << _STANDING_BITS))
+
+
+def ids_of(mark: int, heard: Iterable[int]) -> list[int]:
+    """Return the IDs of one uplink. After a change, Open vSwitch lists two (cfm_run in lib/cfm.c)."""
+    return [sender for sender in heard if sender ^ mark < 1 << (_STANDING_BITS + _NETWORK_BITS)]
 
 
 def heard_standing(mark: int, heard: Collection[int]) -> Standing | None:
-    """Return the standing that an uplink reports, or None if it is silent.
-
-    After a change, Open vSwitch lists both IDs for a moment (cfm_run in lib/cfm.c).
-    """
-    return next((standing for standing in Standing if heartbeat_id(mark, standing) in heard), None)
+    """Return the standing that an uplink reports, or None if it is silent."""
+    return min((_standing(sender ^ mark) for sender in ids_of(mark, heard)), default=None)
 
 
-def penalty(standing: Standing, translates: bool) -> int:
-    """Return how far a standing moves a host back. A lost outside network concerns only NAT."""
-    if standing is Standing.MAINTENANCE:
-        return 2
-    if standing is Standing.CUT_OFF:
-        return int(translates)
-    return int(standing is Standing.RETURNING)
+def penalty(
+    contest: Contest, candidate: Candidate, state: UplinkElection, heard: Collection[int]
+) -> int | None:
+    """Return how far a candidate has stepped back, or None if it is silent."""
+    if candidate == contest.own:
+        senders = [heartbeat_id(candidate.mark, state.standing, state.unfit)]
+    else:
+        remembered = (sender for network, sender in state.remembered if network == contest.network)
+        senders = ids_of(candidate.mark, heard) or ids_of(candidate.mark, remembered)
+    return min((_weigh(contest, sender ^ candidate.mark) for sender in senders), default=None)
+
+
+_PENALTIES = {Standing.READY: 0, Standing.CUT_OFF: 0, Standing.RETURNING: 1, Standing.MAINTENANCE: 2}
+
+
+def _weigh(contest: Contest, handicaps: int) -> int:
+    weight = _PENALTIES[_standing(handicaps)]
+    if contest.translates and handicaps & _network_bit(contest.network):
+        weight += _UNFIT
+    return weight
 
 
 def rank_candidates(contest: Contest, state: UplinkElection, heard: Collection[int]) -> list[Candidate]:
@@ -64,19 +99,12 @@ def rank_candidates(contest: Contest, state: UplinkElection, heard: Collection[i
         key = contest.network, candidate.uplink
         if key in state.unreached or key in state.stopped:
             continue
-        standing = state.standing if candidate == contest.own else heard_standing(candidate.mark, heard)
-        if standing is not None:
-            penalties[candidate] = penalty(standing, contest.translates)
+        weight = penalty(contest, candidate, state, heard)
+        if weight is not None:
+            penalties[candidate] = weight
         elif candidate.uplink in state.deaf:
             penalties[candidate] = -1
     return sorted(penalties, key=penalties.__getitem__)
-
-
-_STANDINGS = {
-    Standing.CUT_OFF: "has lost an outside network",
-    Standing.RETURNING: "has only just returned",
-    Standing.MAINTENANCE: "is in maintenance or shutting down",
-}
 
 
 def describe_handicap(
@@ -85,11 +113,15 @@ def describe_handicap(
     """Say why a candidate has lost its place in the order, or return '' if it has not."""
     host = f"host {candidate.host}"
     key = contest.network, candidate.uplink
-    standing = state.standing if candidate == contest.own else heard_standing(candidate.mark, heard)
+    weight = penalty(contest, candidate, state, heard)
     if key in state.unreached:
         return f"{host} cannot be reached in network {contest.network}"
-    if standing is None:
+    if weight is None:
         return f"{host} sends no heartbeats"
     if key in state.stopped:
         return f"the daemon of {host} does not reply"
-    return f"{host} {_STANDINGS[standing]}" if penalty(standing, contest.translates) else ""
+    if weight >= _UNFIT:
+        return f"{host} has lost a VLAN that the NAT router needs"
+    if weight == _PENALTIES[Standing.MAINTENANCE]:
+        return f"{host} is in maintenance or shutting down"
+    return f"{host} has only just returned" if weight else ""

@@ -2,35 +2,33 @@
 
 from __future__ import annotations
 
+import threading
 import time
+from collections import deque
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from math import inf
 from typing import Final
 
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.lan.election import heard_standing, ids_of, penalty
+from vswitchctl.features.lan.inside_networks import lacking_inside_networks
 from vswitchctl.features.lan.peer_reach import REACH, Reach
 from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats
 from vswitchctl.features.lan.stopped_standbys import STOPPED_STANDBYS
+from vswitchctl.features.lan.uplink_timers import Hold, UplinkTimers
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
-
-LISTEN_TIME: Final = scaled(1.0)
-"""An uplink listens this long before it takes a gateway. The first heartbeats take up to 700 ms."""
-
-HANDOVER_TIME: Final = scaled(2.0)
-"""A host that steps back keeps its gateways this long, until its successor has noticed and taken over."""
-
-PROBATION_TIME: Final = scaled(10.0)
-"""A host must be healthy for this long before it takes its gateways back."""
 
 UPGRADE_TIME: Final = scaled(30.0)
 """A host counts as old for this long after its upgrade, because it registers before it replaces its flows."""
@@ -38,54 +36,10 @@ UPGRADE_TIME: Final = scaled(30.0)
 FIRST_RELEASE_WITH_STANDINGS: Final = (0, 10, 0)
 
 
-class _Hold:
-    """Stays on while a condition holds, and for some seconds afterwards."""
-
-    def __init__(self, seconds: float, *, is_on: bool) -> None:
-        self._seconds = seconds
-        self.until = inf if is_on else -inf
-
-    def update(self, condition: bool, now: float) -> bool:
-        if condition:
-            self.until = inf
-        elif self.until == inf:
-            self.until = now + self._seconds
-        return now < self.until
-
-
-class UplinkTimers:
-    """Decides the standing of one uplink, and whether its roles are pinned."""
-
-    def __init__(self, state: UplinkElection) -> None:
-        self._returning = _Hold(PROBATION_TIME, is_on=state.standing >= Standing.RETURNING)
-        self._cut_off = _Hold(PROBATION_TIME, is_on=state.standing is Standing.CUT_OFF)
-        self._listening = _Hold(LISTEN_TIME, is_on=state.is_pinned)
-        self._leaving = _Hold(HANDOVER_TIME, is_on=state.is_pinned)
-
-    def standing(self, now: float, *, in_maintenance: bool, is_unplugged: bool, is_cut_off: bool) -> Standing:
-        is_returning = self._returning.update(in_maintenance or is_unplugged, now)
-        was_cut_off = self._cut_off.update(is_cut_off, now)
-        if in_maintenance:
-            return Standing.MAINTENANCE
-        if is_returning:
-            return Standing.RETURNING
-        return Standing.CUT_OFF if was_cut_off else Standing.READY
-
-    def is_pinned(self, now: float, *, cannot_listen: bool, steps_back: bool, is_active: bool) -> bool:
-        if steps_back:
-            self._leaving.update(True, now)
-        is_listening = self._listening.update(cannot_listen, now)
-        is_leaving = self._leaving.update(cannot_listen, now)
-        return is_listening or (is_leaving and is_active)
-
-    def deadlines(self) -> list[float]:
-        return [hold.until for hold in (self._returning, self._cut_off, self._listening, self._leaving)]
-
-
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
     """Return as few networks as reach all live peers, which is one unless a VLAN is missing.
 
-    An outside network is preferred, so that the loss of another network cannot disturb NAT.
+    The first outside network is preferred, so that the loss of another network cannot disturb NAT.
     """
     current = set(current) & seat.contests.keys() or {seat.default_network}
     peers = {network: set[str]() for network in sorted(seat.contests)}
@@ -93,10 +47,10 @@ def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]
         if network in peers:
             peers[network].add(peer)
     remaining = set[str]().union(*peers.values())
-    outside = seat.outside
+    preferred = seat.outside or current
     chosen = set()
     while remaining:
-        best = max(peers, key=lambda name: (len(peers[name] & remaining), name in outside, name in current))
+        best = max(peers, key=lambda name: (len(peers[name] & remaining), name in preferred))
         chosen.add(best)
         remaining -= peers[best]
     return frozenset(chosen or current)
@@ -121,11 +75,45 @@ def apply_reach(seat: Seat, state: UplinkElection, reach: Reach, older: Collecti
     )
 
 
+def remember_heartbeats(
+    seat: Seat, state: UplinkElection, reach: Reach, heard: Collection[int]
+) -> frozenset[tuple[str, int]]:
+    """Return the heartbeat IDs that count in the further outside networks, until probes confirm a silence."""
+    remembered = set[tuple[str, int]]()
+    for network in seat.outside - {seat.default_network}:
+        earlier = [sender for name, sender in state.remembered if name == network]
+        for peer in seat.peers(network):
+            senders = ids_of(peer.mark, heard)
+            if not senders and peer.uplink not in reach.gone:
+                senders = ids_of(peer.mark, earlier)
+            remembered.update((network, sender) for sender in senders)
+    return frozenset(remembered)
+
+
+def _has_ready_peer(seat: Seat, network: str, state: UplinkElection, heard: Collection[int]) -> bool:
+    return any(penalty(seat.contests[network], peer, state, heard) == 0 for peer in seat.peers(network))
+
+
+def _awaits_peers(seat: Seat, snapshot: Snapshot) -> bool:
+    """Return whether a silent peer may be alive, but sends its heartbeats in a VLAN that the uplink lacks."""
+    reach = snapshot.fact(REACH).get(seat.key)
+    heard = seat.heard(snapshot)
+    peers = {peer for network in seat.contests for peer in seat.peers(network)}
+    silent = {peer.uplink for peer in peers if heard_standing(peer.mark, heard) is None}
+    return bool(silent if reach is None else silent & reach.unheard)
+
+
+def _interrupted_heartbeats(after: Pass, pass_changes: PassChanges) -> list[PortKey]:
+    """Return the heartbeat ports whose bridges had no flows before a pass, as after a switch's restart."""
+    ports = () if pass_changes.found is None else pass_changes.found.heard
+    flows = after.desired.flows
+    emptied = {bridge for bridge, delta in pass_changes.flows if len(delta.add) == len(flows.get(bridge, ()))}
+    return [port for port in ports if port.bridge in emptied]
+
+
 def _active_networks(seat: Seat, snapshot: Snapshot) -> frozenset[str]:
     """Return the networks whose gateway runs on an uplink. They cannot change while it is pinned."""
     state = seat.state(snapshot)
-    if seat.is_unplugged(snapshot):
-        return frozenset()
     if state.is_pinned:
         return state.active.intersection(seat.contests)
     answered = snapshot.last_pass.desired.answered
@@ -142,7 +130,11 @@ class Elector(Worker, Watcher):
         self._loop = context.loop
         self._file = ElectionFile(context.state_dir)
         self._timers: dict[SeatKey, UplinkTimers] = {}
-        self._upgrades: dict[str, _Hold] = {}
+        self._upgrades: dict[str, Hold] = {}
+        self._lock = threading.Lock()
+        self._connected_bridges = frozenset[str]()
+        self._interruptions = deque[PortKey]()
+        self._interrupted = set[PortKey]()
         self._is_first_update = True
         context.subscribe(self._wake_if_seated)
 
@@ -150,21 +142,39 @@ class Elector(Worker, Watcher):
         if self._timers:
             self.wake()
 
+    def begins(self) -> None:
+        """Step back before a pass gives a restarted Open vSwitch its flows, but none of its connections."""
+        if not all(map(self._is_connected, self._connected_bridges)):
+            with self._lock, suppress(Unreachable):
+                self._elect_all(self._loop.snapshot())
+
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        self._interruptions.extend(_interrupted_heartbeats(after, pass_changes))
         if self._is_first_update or self._timers or (after.ovs is not None and after.ovs.heard):
             self.wake()
 
     def _update(self) -> float | None:
-        snapshot = self._loop.snapshot()
-        if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
-            return None
+        with self._lock:
+            snapshot = self._loop.snapshot()
+            if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
+                return None
+            return self._elect_all(snapshot)
+
+    def _elect_all(self, snapshot: Snapshot) -> float | None:
+        """Publish the elections, and return the seconds until a timer ends."""
         intent = self._loop.read_intent()
         seats: dict[str, list[Seat]] = {}
         for seat in list_seats(intent, self._loop.host):
             seats.setdefault(seat.uplink.topology, []).append(seat)
         now = time.monotonic()
+        bridges = {seat.uplink.port.bridge for own in seats.values() for seat in own}
+        connected = frozenset(filter(self._is_connected, bridges))
+        self._interrupted = {self._interruptions.popleft() for _ in range(len(self._interruptions))}
+        if self._interrupted:
+            self.wake()  # The probation begins with the next update.
         elections = {name: self._elect(intent[name], own, snapshot, now) for name, own in seats.items()}
         self._is_first_update = False
+        self._connected_bridges = connected
         keys = {seat.key for own in seats.values() for seat in own}
         self._timers = {key: timers for key, timers in self._timers.items() if key in keys}
         self._upgrades = {name: hold for name, hold in self._upgrades.items() if name in seats}
@@ -180,40 +190,85 @@ class Elector(Worker, Watcher):
         older = self._older_hosts(stored)
         if name not in self._upgrades:
             was_mixed = snapshot.fact(ELECTIONS).get(name, Election()).has_older_peers
-            self._upgrades[name] = _Hold(UPGRADE_TIME, is_on=was_mixed and self._is_first_update)
+            self._upgrades[name] = Hold(UPGRADE_TIME, is_on=was_mixed and self._is_first_update)
+        is_mixed = self._upgrades[name].update(bool(older), now)
         uplinks = {}
         for seat in seats:
             state = seat.state(snapshot)
+            self._timers.setdefault(seat.key, UplinkTimers(state))
             reach = snapshot.fact(REACH).get(seat.key)
             if reach is not None:
                 state = apply_reach(seat, state, reach, older)
-            stopped = snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset())
-            state = replace(state, stopped=stopped, active=_active_networks(seat, snapshot))
+            state = replace(
+                state,
+                stopped=snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset()),
+                active=_active_networks(seat, snapshot),
+                remembered=remember_heartbeats(seat, state, reach or Reach(), seat.heard(snapshot)),
+            )
+            state = self._judge_networks(seat, state, stored, snapshot, now, is_mixed=is_mixed)
             uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now)
-        return Election(uplinks, self._upgrades[name].update(bool(older), now))
+        return Election(uplinks, is_mixed)
+
+    def _judge_networks(
+        self,
+        seat: Seat,
+        state: UplinkElection,
+        stored: Stored,
+        snapshot: Snapshot,
+        now: float,
+        *,
+        is_mixed: bool,
+    ) -> UplinkElection:
+        """Return the state with the standing and the handicaps that follow from missing VLANs."""
+        timers = self._timers[seat.key]
+        reach = snapshot.fact(REACH).get(seat.key, Reach())
+        lacking = lacking_inside_networks(stored.topology, seat, reach)
+        faulty = set(reach.isolated)
+        if is_mixed:
+            # Release 0.9.0 takes every gateway from a host that steps back, although it may lack the same
+            # VLAN. An uplink therefore steps back only for an outside network that has worked before.
+            lacking &= state.unfit
+            faulty = seat.outside if lacking or faulty & state.working else set()
+        is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
+        for network in lacking:
+            # A VLAN that all hosts have lost must move nothing. The changed standing makes the peers probe.
+            is_kept = network in state.active and self._loop.host not in stored.maintenance
+            has_successor = _has_ready_peer(seat, network, state, seat.heard(snapshot))
+            if not is_kept or (has_successor and not is_comparing):
+                faulty.add(network)
+        unfit = timers.unfit(now, faulty) & seat.outside
+        return replace(state, unfit=unfit, standing=Standing.CUT_OFF if unfit or lacking else Standing.READY)
 
     def _advance(
         self, seat: Seat, state: UplinkElection, stored: Stored, snapshot: Snapshot, now: float
     ) -> UplinkElection:
-        timers = self._timers.setdefault(seat.key, UplinkTimers(state))
+        """Return the state with the standing of a host that leaves or returns, and pin its roles."""
+        timers = self._timers[seat.key]
+        before = seat.state(snapshot)
         ovs = snapshot.last_pass.ovs
-        is_starting = state.is_pinned and (ovs is None or seat.heartbeat_port not in ovs.heard)
-        is_unplugged = seat.is_unplugged(snapshot)
-        isolated = snapshot.fact(REACH).get(seat.key, Reach()).isolated
-        standing = timers.standing(
-            now,
-            in_maintenance=self._loop.host in stored.maintenance,
-            is_unplugged=is_unplugged,
-            # A new network whose VLAN does not exist yet must not move the gateways of other networks.
-            is_cut_off=bool(isolated & state.working),
-        )
+        has_port = ovs is not None and seat.heartbeat_port in ovs.heard
+        is_down = seat.is_unplugged(snapshot) or (has_port and self._has_lost_switch(seat))
+        if is_down:
+            state = replace(state, active=frozenset())
+        in_maintenance = self._loop.host in stored.maintenance
+        if timers.is_returning(now, is_away=in_maintenance or is_down):
+            state = replace(state, standing=Standing.MAINTENANCE if in_maintenance else Standing.RETURNING)
+        is_leaving = state.standing > max(before.standing, Standing.CUT_OFF)
         is_pinned = timers.is_pinned(
             now,
-            cannot_listen=is_unplugged or is_starting,
-            steps_back=standing > state.standing,
+            cannot_listen=is_down or (state.is_pinned and not has_port),
+            awaits_peers=state.is_pinned and _awaits_peers(seat, snapshot),
+            steps_back=is_leaving or bool((state.unfit - before.unfit) & state.active),
             is_active=bool(state.active),
         )
-        return replace(state, standing=standing, is_pinned=is_pinned)
+        return replace(state, is_pinned=is_pinned)
+
+    def _has_lost_switch(self, seat: Seat) -> bool:
+        port = seat.heartbeat_port
+        return port in self._interrupted or not self._is_connected(port.bridge)
+
+    def _is_connected(self, bridge: str) -> bool:
+        return self._loop.at(bridge).openflow.connected(bridge)
 
     def _older_hosts(self, stored: Stored) -> set[str]:
         others = set(stored.topology.hosts) - {self._loop.host}

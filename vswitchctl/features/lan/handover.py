@@ -80,7 +80,10 @@ def wait_for_handover(loop: LoopHandle, timeout: float) -> list[RemainingGateway
 
 
 def is_back_in_service(loop: LoopHandle) -> bool:
-    """Return whether this host has its usual place in every failover order again. Raises Unreachable."""
+    """Return whether this host has ended its probation after a return. Raises Unreachable.
+
+    Waiting does not bring a missing VLAN back, and no host hands a gateway to one that lacks it.
+    """
     snapshot = loop.snapshot()
     seats = list_seats(loop.read_intent(), loop.host)
-    return all(seat.state(snapshot).standing is Standing.READY for seat in seats if seat.contests)
+    return all(seat.state(snapshot).standing < Standing.RETURNING for seat in seats if seat.contests)

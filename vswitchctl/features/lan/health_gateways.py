@@ -134,7 +134,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     heard = seat.heard(snapshot)
     is_active = seat.is_active(network, snapshot)
     view = partial(_view(topology, gateway), health=Health.DOWN)
-    lacks_vlan = network in reach.isolated and any(name == network for name, _ in reach.missing)
+    lacks_vlan = network in reach.isolated and network in reach.lost
     has_other_uplink = any(peer.host == own.host for peer in gateway.peers)
     if (seat.is_unplugged(snapshot) or lacks_vlan) and not has_other_uplink:
         return view(
@@ -154,6 +154,16 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
                 remedy=_FORWARD_HEARTBEATS,
                 cause=f"heartbeats:{topology.name}",
             )
+    lost = sorted(reach.lost)
+    if network in state.unfit and lost:
+        return view(
+            health=Health.DEGRADED,
+            reason=f"gateway {gateway.address} of network {network} has lost redundancy: host {own.host} "
+            "lacks a VLAN that the NAT router needs",
+            remedy=f"Allow the VLANs of these networks on the physical switches: {', '.join(lost)}.",
+            cause=f"heartbeats:{topology.name}",
+            explained_by=tuple(vlan_cause(topology.name, name) for name in lost),
+        )
     return judge_gateway(topology, gateway, heard, state, is_active)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.features.lan.election import heard_standing, penalty
+from vswitchctl.features.lan.election import penalty
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.features.lan.shared_routers import find_failover_orders
 from vswitchctl.model.document.placement import placement
@@ -79,13 +79,13 @@ def _predict_host(after: Topology, new_name: str, seat: Seat | None, network: st
         return hosts[0] if hosts else ""
     contest = seat.contests[network]
     ranking = seat.ranking(network, snapshot)
-    penalties = {contest.own.host: penalty(seat.state(snapshot).standing, contest.translates)}
-    for peer in seat.peers(network):
-        standing = heard_standing(peer.mark, seat.heard(snapshot))
-        if standing is not None and peer in ranking:
-            penalties[peer.host] = penalty(standing, contest.translates)
-        elif peer.host in hosts:
-            hosts.remove(peer.host)
+    penalties = {}
+    for candidate in (contest.own, *seat.peers(network)):
+        if candidate in ranking:
+            weight = penalty(contest, candidate, seat.state(snapshot), seat.heard(snapshot))
+            penalties[candidate.host] = weight or 0
+        elif candidate.host in hosts:
+            hosts.remove(candidate.host)
     return min(hosts, key=lambda host: penalties.get(host, 0), default="")
 
 

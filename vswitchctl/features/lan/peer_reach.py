@@ -42,15 +42,24 @@ class Reach(NamedTuple):
     - `missing` holds the paths that do not, to peers that reply in another network.
     - `isolated` lists the outside networks in which neither a peer nor a next hop replies.
     - `unheard` lists the peers that reply, but whose heartbeats do not arrive.
+    - `gone` lists the peers whose heartbeats do not arrive, although no missing VLAN explains that.
     """
 
     reached: frozenset[Path] = frozenset()
     missing: frozenset[Path] = frozenset()
     isolated: frozenset[str] = frozenset()
     unheard: frozenset[str] = frozenset()
+    gone: frozenset[str] = frozenset()
+
+    @property
+    def lost(self) -> set[str]:
+        """Return the networks in which none of the live peers replies."""
+        return {network for network, _ in self.missing} - {network for network, _ in self.reached}
 
 
 REACH: Final = Fact[Mapping[SeatKey, Reach]]("networks in which the other gateway hosts reply", {})
+"""An uplink is not listed while it has no carrier, or until its first probes have ended."""
+
 SILENT_VLANS: Final = Fact("VLANs that the last health check found broken", frozenset[PathKey]())
 
 
@@ -76,14 +85,14 @@ class PeerProber(Worker, Watcher):
         results = {}
         inputs: dict[SeatKey, object] = {}
         for seat in list_seats(self._loop.read_intent(), self._loop.host):
-            if seat.uplink.port not in last_pass.ovs.ofports:
+            if seat.uplink.port not in last_pass.ovs.ofports or seat.is_unplugged(snapshot):
                 continue
             key = seat.key
-            inputs[key] = seat, seat.heard(snapshot), seat.is_unplugged(snapshot), snapshot.fact(SILENT_VLANS)
+            inputs[key] = seat, seat.heard(snapshot), snapshot.fact(SILENT_VLANS)
             if inputs[key] == self._inputs.get(key) and time.monotonic() < self._retry_at[key]:
                 results[key] = known[key]
                 continue
-            reach = Reach() if seat.is_unplugged(snapshot) else self._probe(seat, snapshot)
+            reach = self._probe(seat, snapshot)
             is_complete = reach.reached == _list_paths(seat).keys() and not reach.unheard
             self._retry_at[key] = inf if is_complete else time.monotonic() + RETRY_INTERVAL
             results[key] = reach
@@ -108,7 +117,10 @@ class PeerProber(Worker, Watcher):
         peers = {peer for network in seat.contests for peer in seat.peers(network)}
         silent = {peer.uplink for peer in peers if heard_standing(peer.mark, heard) is None}
         missing = {(network, peer) for network, peer in failed if peer in alive}
-        return Reach(frozenset(reached), frozenset(missing), isolated, frozenset(alive & silent))
+        gone = silent - {peer for _, peer in missing}
+        return Reach(
+            frozenset(reached), frozenset(missing), isolated, frozenset(alive & silent), frozenset(gone)
+        )
 
     def _ask(self, paths: Mapping[Path, VlanPath], snapshot: Snapshot) -> dict[Path, bool]:
         ovs = snapshot.last_pass.ovs

@@ -11,6 +11,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.election import describe_handicap
 from vswitchctl.features.lan.seats import Seat, list_seats
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.gateways import Standing
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
@@ -83,9 +84,16 @@ def _why_taken(seat: Seat | None, network: str, snapshot: Snapshot) -> str:
     return " and ".join(filter(None, reasons)) or "it comes first in the failover order"
 
 
+def _is_starting(seat: Seat, snapshot: Snapshot) -> bool:
+    state = seat.state(snapshot)
+    return state.standing is Standing.RETURNING and state.is_pinned and not state.active
+
+
 def _why_left(seat: Seat | None, network: str, snapshot: Snapshot) -> str:
     if seat is not None and seat.is_unplugged(snapshot):
         return f"its uplink {seat.uplink.name} has no carrier"
+    if seat is not None and _is_starting(seat, snapshot):
+        return "its Open vSwitch has stopped or lost its flows"
     if seat is None or seat.ranking(network, snapshot)[0] == seat.contests[network].own:
         return "the topology has changed"
     contest = seat.contests[network]

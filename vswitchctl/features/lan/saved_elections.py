@@ -82,6 +82,7 @@ def _after_boot(election: Election) -> Election:
             unreached=frozenset(),
             stopped=frozenset(),
             active=frozenset(),
+            remembered=frozenset(),
             is_pinned=True,
         )
     return replace(election, uplinks=uplinks)

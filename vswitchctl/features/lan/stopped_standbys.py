@@ -11,9 +11,9 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
-from vswitchctl.features.lan.election import Candidate, Contest, rank_candidates
+from vswitchctl.features.lan.election import Candidate, Contest, penalty, rank_candidates
 from vswitchctl.features.lan.seats import SeatKey, list_seats
-from vswitchctl.model.state.gateways import Standing, UplinkElection
+from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Fact
@@ -58,7 +58,7 @@ class StoppedStandbys(Worker, Watcher):
             for network, contest in seat.contests.items():
                 # The silent daemon may belong to the active host, which a host that has stepped back must
                 # not displace.
-                if state.standing is not Standing.READY and not seat.is_active(network, snapshot):
+                if penalty(contest, contest.own, state, heard) and not seat.is_active(network, snapshot):
                     continue
                 known = self._active.get((seat.key, network))
                 found = list(find_stopped_standbys(contest, state, heard, answers, known))
@@ -84,7 +84,7 @@ def find_stopped_standbys(
     at the first host of the order, which is active whenever it is ready.
     """
     for candidate in rank_candidates(contest, state, heard):
-        is_first = candidate == contest.order[0] and candidate.mark in heard
+        is_first = candidate == contest.order[0] and penalty(contest, candidate, state, heard) == 0
         if candidate.host == contest.own.host or candidate == active or is_first or answers(candidate.host):
             return
         yield candidate

@@ -12,9 +12,9 @@ class Standing(IntEnum):
 
     READY = 0
     CUT_OFF = 1
-    """The host has lost the outside network of a NAT router, or has regained it only recently."""
+    """The host lacks a network of a NAT router, or has regained it only recently."""
     RETURNING = 2
-    """The host has booted recently, or its uplink has not had a carrier for long."""
+    """The host or its Open vSwitch has started recently, or its uplink has not had a carrier for long."""
     MAINTENANCE = 3
 
 
@@ -30,6 +30,9 @@ class UplinkElection:
     - `active` lists the networks whose gateway runs on this uplink.
     - `is_pinned` makes the uplink run exactly those gateways, whatever it hears.
     - `working` lists the outside networks that have ever worked through this uplink.
+    - `unfit` lists the outside networks whose NAT this uplink leaves to others, because it lacks a network.
+    - `remembered` holds an (outside network, heartbeat ID) pair for each ID that still counts in that network
+      when it is no longer heard, because only the VLAN of the heartbeats may have failed.
     """
 
     standing: Standing = Standing.READY
@@ -40,6 +43,8 @@ class UplinkElection:
     active: frozenset[str] = frozenset()
     is_pinned: bool = False
     working: frozenset[str] = frozenset()
+    unfit: frozenset[str] = frozenset()
+    remembered: frozenset[tuple[str, int]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,4 +64,5 @@ class Election:
         standings = [known.standing for known in self.uplinks.values()]
         active = frozenset[str]().union(*(known.active for known in self.uplinks.values()))
         standing = max(standings, default=Standing.READY)
-        return UplinkElection(standing, active=active, is_pinned=bool(self.uplinks))
+        unfit = frozenset[str]().union(*(known.unfit for known in self.uplinks.values()))
+        return UplinkElection(standing, active=active, is_pinned=bool(self.uplinks), unfit=unfit)

@@ -10,30 +10,50 @@ import pytest
 
 from vswitchctl.features.lan.compile_active_gateway import is_undisputed
 from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id, rank_candidates
+from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.lan.saved_elections import FILE_NAME, ElectionFile, restore_elections
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.reconcile.snapshot import ELECTIONS
 
-ORDER = tuple(Candidate(f"hv{number}", f"up{number}", 100 * number) for number in (1, 2, 3))
+ORDER = tuple(Candidate(f"hv{number}", f"up{number}", mark("site", f"up{number}")) for number in (1, 2, 3))
 OLD = None
 """Stands for a host with release 0.9.0, which is active unless it hears the mark of an earlier host."""
 
 
+def sender(host: Candidate, state: UplinkElection) -> int:
+    return heartbeat_id(host.mark, state.standing, state.unfit)
+
+
 def test_exactly_one_host_translates_with_any_mix_of_standings_and_releases() -> None:
-    for standings in product([OLD, *Standing], repeat=len(ORDER)):
-        hosts = dict(zip(ORDER, standings, strict=True))
-        heard = {heartbeat_id(host.mark, standing or Standing.READY) for host, standing in hosts.items()}
+    states = [
+        UplinkElection(standing, unfit=unfit)
+        for standing, unfit in product(Standing, (frozenset(), frozenset({"wan"})))
+    ]
+    # Only an active host that compares itself with its peers is cut off without being unfit.
+    states.remove(UplinkElection(Standing.CUT_OFF))
+    for mix in product([OLD, *states], repeat=len(ORDER)):
+        hosts = dict(zip(ORDER, mix, strict=True))
+        heard = {sender(host, state or UplinkElection()) for host, state in hosts.items()}
         active = []
-        for position, (host, standing) in enumerate(hosts.items()):
-            if standing is OLD:
+        for position, (host, state) in enumerate(hosts.items()):
+            if state is OLD:
                 is_active = heard.isdisjoint(earlier.mark for earlier in ORDER[:position])
             else:
                 contest = Contest("wan", ORDER, host, translates=True)
-                is_active = rank_candidates(contest, UplinkElection(standing), heard)[0] == host
+                is_active = rank_candidates(contest, state, heard)[0] == host
             if is_active:
-                active.append(standing)
-        assert len(active) == 1, standings
-        assert active != [Standing.MAINTENANCE] or set(standings) == {Standing.MAINTENANCE}
+                active.append(state or UplinkElection())
+        (winner,) = active
+        fit = [state or UplinkElection() for state in mix if state is OLD or not state.unfit]
+        if fit:
+            assert winner == min(fit, key=lambda state: state.standing), mix
+
+
+def test_a_host_steps_back_only_in_the_outside_network_that_it_cannot_serve() -> None:
+    heard = {sender(ORDER[0], UplinkElection(Standing.CUT_OFF, unfit=frozenset({"wan"})))}
+    for network, expected in (("wan", "hv2"), ("provider", "hv1")):
+        contest = Contest(network, ORDER, ORDER[1], translates=True)
+        assert rank_candidates(contest, UplinkElection(), heard)[0].host == expected
 
 
 def test_a_host_in_maintenance_keeps_only_what_no_other_host_can_run() -> None:
@@ -68,7 +88,37 @@ def test_a_restart_keeps_the_state_and_a_boot_begins_a_probation(tmp_path: Path)
     assert not file.exists()
 
 
-@pytest.mark.parametrize("content", [b"", b"[]", b'{"boot": "', b"\xff\xfe", b'{"boot": "", "elections": 1}'])
-def test_a_damaged_file_is_ignored(tmp_path: Path, content: bytes) -> None:
+SAVED = b'{"boot": "", "elections": {"site": {"uplinks": {"up1": {"standing": 3}}}}}'
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"",
+        b"[]",
+        b"\xff\xfe",
+        b'{"boot": "", "elections": 1}',
+        SAVED[:-9],
+        bytes(len(SAVED)),
+        SAVED.replace(b"3", b"9"),
+        SAVED.decode().encode("utf-16"),
+    ],
+)
+def test_a_damaged_file_is_reported_and_replaced(
+    tmp_path: Path, content: bytes, caplog: pytest.LogCaptureFixture
+) -> None:
     (tmp_path / FILE_NAME).write_bytes(content)
     assert restore_elections(tmp_path) == {}
+    assert f"cannot read {tmp_path / FILE_NAME}" in caplog.text
+    ElectionFile(tmp_path).save({"site": Election()})
+    assert restore_elections(tmp_path) == {ELECTIONS: {"site": Election()}}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [SAVED, SAVED.replace(b" ", b"\r\n\t") + b"\r\n", SAVED.replace(b"3", b'3, "key_of_a_later_release": 1')],
+)
+def test_a_file_with_other_keys_or_spacing_keeps_the_standing(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / FILE_NAME).write_bytes(content)
+    restored = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
+    assert restored.of("up1") == UplinkElection(Standing.MAINTENANCE, is_pinned=True)

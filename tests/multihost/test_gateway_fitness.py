@@ -1,0 +1,144 @@
+"""NAT runs on a host that has all its networks, and a fault moves only the gateways that it concerns."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+
+import pytest
+
+from tests.support.lab.nat_site import SERVER, THREE_HOSTS, NatSite
+from tests.support.waiting import until
+from vswitchctl.features.lan.elector import UPGRADE_TIME
+from vswitchctl.features.lan.saved_elections import FILE_NAME
+from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, HANDOVER_TIME, PROBATION_TIME
+from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL
+
+OUTSIDE_VLAN = 100
+DB_VLAN = 102
+
+WITH_EMPTY_NETWORK = (
+    THREE_HOSTS.replace("\nnetworks:", "\nnetworks:\n  app: {subnets: 10.3.0.0/24, gateway: 10.3.0.1}")
+    .replace("[db, mail]", "[db, mail, app]")
+    .replace("db: 102", "db: 102, app: 103")
+)
+
+
+@pytest.fixture(scope="module")
+def shared_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatSite]:
+    with NatSite(tmp_path_factory.mktemp("fitness"), THREE_HOSTS, ("hv3", "hv2", "hv1")).running() as lab:
+        lab.connect_router()
+        lab.site.machine("provider", 101, "192.0.2.1/24", f"{SERVER}/32")
+        yield lab
+
+
+@pytest.fixture
+def lab(shared_lab: NatSite) -> NatSite:
+    shared_lab.wait_for_active("hv3")
+    shared_lab.wait_for_active("hv3", "wan")
+    return shared_lab
+
+
+@pytest.fixture
+def settled_lab(lab: NatSite) -> NatSite:
+    """Return the lab once its new daemons no longer allow for peers with release 0.9.0."""
+    files = [lab.machine(host).path(f"/var/lib/vswitchctl/{FILE_NAME}") for host in lab.order]
+    until(
+        lambda: all('"has_older_peers":false' in file.read_text() for file in files),
+        "no host expects older peers",
+        2 * UPGRADE_TIME,
+    )
+    return lab
+
+
+def without_vlan(lab: NatSite, host: str, vlan: int) -> AbstractContextManager[None]:
+    port = f"uplink{host[-1]}-0"
+    return lab.dropping(f"iifname {port} vlan id {vlan}", f"oifname {port} vlan id {vlan}")
+
+
+def history(lab: NatSite, network: str) -> list[list[dict[str, str]]]:
+    return [lab.changes(host, network) for host in lab.order]
+
+
+def check_status(lab: NatSite, text: str) -> None:
+    until(lambda: text in lab.output("hv1", "vswitchctl", "status", "--json"), f"status says {text}")
+
+
+@pytest.mark.parametrize("is_noticed", [False, True], ids=["at once", "after a failover"])
+def test_a_restarted_switch_gets_its_connections_back_before_its_gateways(
+    lab: NatSite, is_noticed: bool
+) -> None:
+    with lab.old_download():
+        time.sleep(COPY_INTERVAL + HANDOVER_TIME)
+        known = len(lab.changes("hv2"))
+        began = time.monotonic()
+        lab.ok("fail", "ovs", "hv3")
+        if is_noticed:
+            until(lambda: lab.is_active("hv2"), "the standby host takes over")
+        lab.ok("heal")
+        lab.wait_for_active("hv2")
+        assert "Open vSwitch has stopped" in lab.changes("hv3")[-1]["message"]
+        lab.wait_for_active("hv3")
+        assert time.monotonic() - began > PROBATION_TIME
+        assert [event["kind"] for event in lab.changes("hv2")[known:]] == ["gateway.taken", "gateway.left"]
+        time.sleep(HANDOVER_TIME)
+
+
+def test_losing_one_outside_network_leaves_the_other_alone(settled_lab: NatSite) -> None:
+    lab = settled_lab
+    before = history(lab, "wan")
+    with lab.downloads("desk", "provider"), without_vlan(lab, "hv3", OUTSIDE_VLAN):
+        lab.wait_for_active("hv2")
+        assert lab.nat_works()
+        time.sleep(HANDOVER_TIME)
+    assert history(lab, "wan") == before
+
+
+def test_a_host_that_returns_without_the_vlan_of_the_heartbeats_takes_nothing(lab: NatSite) -> None:
+    lab.site.run("ip", "link", "set", "uplink3-0", "down")
+    lab.wait_for_active("hv2")
+    lab.wait_for_active("hv2", "wan")
+    before = history(lab, "outside")
+    with lab.downloads("desk", "provider"), without_vlan(lab, "hv3", OUTSIDE_VLAN):
+        began = time.monotonic()
+        lab.site.run("ip", "link", "set", "uplink3-0", "up")
+        until(lambda: lab.is_active("hv3", "wan"), "it takes the network that it has", 3 * PROBATION_TIME)
+        assert time.monotonic() - began > PROBATION_TIME
+        lab.wait_for_active("hv3", "wan")
+        assert history(lab, "outside") == before
+
+
+def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(settled_lab: NatSite) -> None:
+    lab = settled_lab
+    before = history(lab, "outside")
+    with lab.downloads("postbox"):
+        with without_vlan(lab, "hv3", 103):
+            lab.apply(WITH_EMPTY_NETWORK)
+            time.sleep(COMPARE_TIME + HANDOVER_TIME)
+            lab.apply(THREE_HOSTS)
+        with lab.dropping(f"vlan id {DB_VLAN}"):
+            check_status(lab, "lacks a VLAN that the NAT router needs")
+            time.sleep(COMPARE_TIME + HANDOVER_TIME)
+        time.sleep(PROBATION_TIME + COMPARE_TIME)
+    assert history(lab, "outside") == before
+
+
+def test_a_host_without_an_inside_vlan_gets_no_nat_even_from_a_host_in_maintenance(
+    settled_lab: NatSite,
+) -> None:
+    lab = settled_lab
+    before = history(lab, "wan")
+    with lab.downloads("postbox"), lab.downloads("public"):
+        with without_vlan(lab, "hv3", DB_VLAN):
+            check_status(lab, "does not carry VLAN 102")
+            lab.wait_for_active("hv2")
+            assert "host hv3 has lost a VLAN" in lab.changes("hv2")[-1]["message"]
+            assert lab.nat_works()
+            lab.on("hv1", "vswitchctl", "cluster", "maintenance", "hv2")
+            lab.wait_for_active("hv1")
+            assert lab.nat_works()
+        lab.run("hv1", "vswitchctl", "cluster", "maintenance", "hv2", "--end")
+        lab.wait_for_active("hv3")
+    assert history(lab, "wan") == before
+    until(lambda: lab.succeeds("hv1", "vswitchctl", "status"), "all is well")

@@ -1,0 +1,78 @@
+"""Decide for how long an uplink steps back in the elections of gateways, and when its roles are pinned."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from math import inf
+from typing import Final
+
+from vswitchctl.model.state.gateways import Standing, UplinkElection
+from vswitchctl.runtime.time_scale import scaled
+
+LISTEN_TIME: Final = scaled(1.0)
+"""An uplink listens this long before it takes a gateway. The first heartbeats take up to 700 ms."""
+
+HANDOVER_TIME: Final = scaled(2.0)
+"""A host that steps back keeps its gateways this long, until its successor has noticed and taken over."""
+
+PROBATION_TIME: Final = scaled(10.0)
+"""A host must be healthy for this long before it takes its gateways back."""
+
+COMPARE_TIME: Final = scaled(4.0)
+"""An active host that has lost an inside network gives its peers this long to report the same loss."""
+
+
+class Hold:
+    """Stays on while a condition holds, and for some seconds afterwards."""
+
+    def __init__(self, seconds: float, *, is_on: bool) -> None:
+        self._seconds = seconds
+        self.until = inf if is_on else -inf
+
+    def update(self, condition: bool, now: float) -> bool:
+        if condition:
+            self.until = inf
+        elif self.until == inf:
+            self.until = now + self._seconds
+        return now < self.until
+
+
+class UplinkTimers:
+    """The timers of one uplink. They continue from `state`, which an earlier daemon may have saved."""
+
+    def __init__(self, state: UplinkElection) -> None:
+        self._returning = Hold(PROBATION_TIME, is_on=state.standing >= Standing.RETURNING)
+        self._unfit = {network: Hold(PROBATION_TIME, is_on=True) for network in state.unfit}
+        self._comparing = Hold(COMPARE_TIME, is_on=True)
+        self._listening = Hold(LISTEN_TIME, is_on=state.is_pinned)
+        self._searching = Hold(PROBATION_TIME, is_on=state.is_pinned)
+        self._leaving = Hold(HANDOVER_TIME, is_on=state.is_pinned)
+
+    def is_returning(self, now: float, *, is_away: bool) -> bool:
+        return self._returning.update(is_away, now)
+
+    def is_comparing(self, now: float, *, lacks_network: bool) -> bool:
+        return self._comparing.update(not lacks_network, now)
+
+    def unfit(self, now: float, faulty: Collection[str]) -> frozenset[str]:
+        """Return the outside networks that have a fault, or had one recently."""
+        for network in faulty:
+            self._unfit[network] = Hold(PROBATION_TIME, is_on=True)
+        self._unfit = {name: hold for name, hold in self._unfit.items() if hold.update(name in faulty, now)}
+        return frozenset(self._unfit)
+
+    def is_pinned(
+        self, now: float, *, cannot_listen: bool, awaits_peers: bool, steps_back: bool, is_active: bool
+    ) -> bool:
+        if steps_back:
+            self._leaving.update(True, now)
+        is_listening = self._listening.update(cannot_listen, now)
+        is_searching = self._searching.update(cannot_listen, now)
+        is_leaving = self._leaving.update(cannot_listen, now)
+        if is_active:
+            return is_listening or is_leaving
+        return is_listening or (is_searching and awaits_peers)
+
+    def deadlines(self) -> list[float]:
+        holds = self._returning, self._comparing, self._listening, self._searching, self._leaving
+        return [hold.until for hold in (*holds, *self._unfit.values())]
