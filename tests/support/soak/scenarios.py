@@ -27,6 +27,7 @@ from tests.support.soak.steps import scenario
 from tests.support.soak.vms import create, take_over
 from tests.support.soak.writes import Write
 from tests.support.waiting import until, until_no_problems
+from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME
 from vswitchctl.runtime.time_scale import scaled
 
 GUEST_PORT = 7000
@@ -231,9 +232,21 @@ def remove_and_rejoin_host(site):
     site.lab.run(member, "vswitchctl", "cluster", "status", "--wait")
 
 
+def _read_settled_state(site: Site, host: Host) -> set[str]:
+    """Read a host's state once no gateway waits to move back to its first host, which changes flows."""
+
+    def is_returning(name: str) -> bool:
+        report = site.hosts[name].get(f"/hosts/{name}/maintenance")
+        return report is not None and report["is_returning"]
+
+    until(lambda: not any(map(is_returning, HOSTS)), "no host is on probation")
+    time.sleep(HANDOVER_TIME)
+    return read_state(host)
+
+
 def check_restart(site: Site, host: Host) -> None:
     """Check that a new daemon computes the state that the old daemon has reached by many small changes."""
-    before = read_state(host)
+    before = _read_settled_state(site, host)
     site.lab.run(host.name, "vswitchctl", "restart")
     await_convergence(site)
     _check_unchanged(site, host, before)
@@ -255,7 +268,7 @@ def restart_daemon(site):
 def restart_daemon_without_database(site):
     """Check that the saved topologies give a host the same state as the database."""
     host = site.hosts[site.rng.choice(site.newest(MAIN)[1]["hosts"][1:])]
-    before = read_state(host)
+    before = _read_settled_state(site, host)
     site.break_host(host, "mgmt")
     # Until the election timer expires, a member's server would give the new daemon all topologies.
     until(
