@@ -82,7 +82,7 @@ def wait_for_handover(loop: LoopHandle, timeout: float) -> list[RemainingGateway
 def is_back_in_service(loop: LoopHandle) -> bool:
     """Return whether this host has ended its probation after a return. Raises Unreachable.
 
-    Waiting does not bring a missing VLAN back, and no host hands a gateway to one that lacks it.
+    Waiting does not bring a missing VLAN back, and a host without the VLAN gets no gateway.
     """
     snapshot = loop.snapshot()
     seats = list_seats(loop.read_intent(), loop.host)
