@@ -50,7 +50,7 @@ def is_undisputed(contest: Contest, state: UplinkElection, heard: frozenset[int]
     """
     peers = {peer.mark for peer in contest.order if peer != contest.own}
     silent = {mark for mark in peers if heard_standing(mark, heard) is None}
-    ranking = rank_candidates(contest, UplinkElection(state.standing), heard | silent)
+    ranking = rank_candidates(contest, UplinkElection(state.standing, unfit=state.unfit), heard | silent)
     return silent != peers and ranking[0] == contest.own
 
 

@@ -122,3 +122,11 @@ def test_a_file_with_other_keys_or_spacing_keeps_the_standing(tmp_path: Path, co
     (tmp_path / FILE_NAME).write_bytes(content)
     restored = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
     assert restored.of("up1") == UplinkElection(Standing.MAINTENANCE, is_pinned=True)
+
+
+def test_a_pinned_host_without_a_vlan_waits_for_a_silent_peer() -> None:
+    contest = Contest("wan", ORDER, ORDER[0], translates=True)
+    unfit = UplinkElection(Standing.CUT_OFF, unfit=frozenset({"wan"}))
+    heard = frozenset({sender(ORDER[1], unfit)})
+    assert is_undisputed(contest, UplinkElection(), heard)
+    assert not is_undisputed(contest, unfit, heard)
