@@ -66,7 +66,7 @@ class TopologyBuilder:
         return self._add_to_section("networks", name, keys)
 
     def bridge(self, name: str, **keys: Any) -> Self:
-        """An Open vSwitch bridge."""
+        """Add an Open vSwitch bridge."""
         return self._add_to_section("nodes", name, keys, "bridge")
 
     def overlay(self, name: str, **keys: Any) -> Self:
@@ -105,7 +105,7 @@ class TopologyBuilder:
 
     def interface(self, node: str, name: str, **keys: Any) -> Self:
         """Add an interface to a namespace or VM that has already been added."""
-        namespace = self._namespace(node, f"interface '{name}'", ("namespace", "vm", "host-port"))
+        namespace = self._find_node(node, f"interface '{name}'", ("namespace", "vm", "host-port"))
         if namespace is not None:
             interfaces = self._ensure_child(namespace, "interfaces", MarkedDict)
             self._add(interfaces, name, keys, ("nodes", node, "interfaces", name))
@@ -113,7 +113,7 @@ class TopologyBuilder:
 
     def route(self, node: str, to: str, **keys: Any) -> Self:
         """Add a route to an existing namespace. `to` is a subnet in CIDR notation, or 'default'."""
-        namespace = self._namespace(node, f"the route to '{to}'")
+        namespace = self._find_node(node, f"the route to '{to}'")
         if namespace is not None:
             routes = self._ensure_child(namespace, "routes", MarkedList)
             self._append(routes, {"to": to, **keys}, ("nodes", node, "routes"))
@@ -226,7 +226,8 @@ class TopologyBuilder:
         for key, value in entry.items():
             if key not in omitted:
                 marked_keys.put(key, mark(value, place), place)
-        # Validation finds the other empty selections, because it sees their keys.
+        # An empty key such as `ports` selects everything, which deserves a warning. Validation cannot see
+        # the omitted keys, so warn about those here.
         omitted_paths = {path_text((*path, key)) for key in omitted}
         warnings = entry_warnings(path, entry | dict.fromkeys(omitted), place)
         self._source.findings += [warning for warning in warnings if warning.path in omitted_paths]
@@ -238,7 +239,7 @@ class TopologyBuilder:
             parent.put(key, kind(place), place)
         return parent[key]
 
-    def _namespace(self, node: str, what: str, kinds: tuple[str, ...] = ("namespace",)) -> MarkedDict | None:
+    def _find_node(self, node: str, what: str, kinds: tuple[str, ...] = ("namespace",)) -> MarkedDict | None:
         nodes: MarkedDict = self._ensure_child(self._data, "nodes", MarkedDict)
         entry = nodes.get(node)
         if isinstance(entry, MarkedDict) and entry.get("kind") in kinds:

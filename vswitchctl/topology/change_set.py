@@ -218,18 +218,21 @@ def topology_change_set(before: Topology, topology: Topology) -> ChangeSet:
         changed |= {name: None for name in old if name not in new}
         if changed:
             entities[section] = changed
-        if list(new) != [name for name in {**old, **new} if name in new]:
+        # By default, the remaining entries keep their order and the new entries follow them.
+        default_order = [name for name in {**old, **new} if name in new]
+        if list(new) != default_order:
             order[section] = tuple(new)
     settings = {
         key: getattr(topology, key) for key in SETTINGS if getattr(topology, key) != getattr(before, key)
     }
-    return ChangeSet(entities, {}, order, settings)
+    return ChangeSet(entities=entities, order=order, settings=settings)
 
 
 def policy_change_set(topology: Topology, policy: PolicyChange) -> ChangeSet:
     """Return the change set that adds, replaces or removes one ACL or group."""
     versions = getattr(topology, policy.section).get(policy.name), policy.value
     rule_count = max(len(rules) if isinstance(rules, tuple) else 0 for rules in versions)
+    # Delete the locations of the entry and of all its rules, and then add the new locations.
     sources = {policy.entity: ""} | {f"{policy.entity}/{index + 1}": "" for index in range(rule_count)}
     if policy.value is not None:
         sources |= policy.sources
@@ -273,7 +276,8 @@ def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, 
         old = ChainMap(*(old_table for _, old_table in differing))
     new = flat_sources(new)
     old = flat_sources(old)
-    return {entity: new.get(entity, "") for entity, _ in new.items() ^ old.items()}
+    differing_items = new.items() ^ old.items()
+    return {entity: new.get(entity, "") for entity, _ in differing_items}
 
 
 def flat_sources(sources: Mapping[str, str]) -> Mapping[str, str]:

@@ -18,7 +18,10 @@ from vswitchctl.runtime.memo import Latest
 
 
 class DanglingReferences:
-    """Leaves broken endpoints out of the effective topology. Editing an ACL's rules keeps the cache."""
+    """Leaves broken endpoints out of the effective topology.
+
+    The search is cached by the names of the ACLs, so editing the rules of an ACL does not repeat it.
+    """
 
     def __init__(self) -> None:
         self._disconnect = Latest(_disconnect)
@@ -60,7 +63,8 @@ def _find_dangling(topology: Topology, acls: frozenset[str]) -> Iterator[tuple[s
                     yield name, f"ACL '{acl}'"
     for link in topology.links:
         for end, peer in link.ways:
-            if ":" not in peer and peer not in topology.nodes and ":" in end:
+            links_interface_to_bridge = ":" in end and ":" not in peer
+            if links_interface_to_bridge and peer not in topology.nodes:
                 yield split_end(end).node, f"bridge '{peer}'"
 
 

@@ -157,12 +157,12 @@ def _build_joined_layout(
     member_zones = _assign_numbers(collector.zones, zones, range(LAST_ZONE, 0, -1))
     member_meters = _assign_numbers(collector.meters, meters, reversed(NUMBERS))
     return _JoinedLayout(
-        {**nodes, **reuse("nodes", collector.nodes)},
-        (*links, *reuse("links", tuple(collector.links))),
-        collector.sources,
-        {**zones, **member_zones},
-        {**meters, **member_meters},
-        collector.refused,
+        nodes={**nodes, **reuse("nodes", collector.nodes)},
+        links=(*links, *reuse("links", tuple(collector.links))),
+        sources=collector.sources,
+        zones={**zones, **member_zones},
+        meters={**meters, **member_meters},
+        refused=collector.refused,
     )
 
 
@@ -229,7 +229,7 @@ class _JoinedNicCollector:
         `names` maps (network, VM name) to NICs. If several VMs have the same name, the name refers to the
         first VM listed.
         """
-        self._holders = {name: nics[0].domain for name, nics in names.items()}
+        self._domain_by_name = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
         self.links: list[Link] = []
         self.sources: dict[str, str] = {}
@@ -240,9 +240,11 @@ class _JoinedNicCollector:
         self._home = home
         self._bridges = JoiningBridges(declared)
         self._vm_node_names: dict[tuple[str, str], str] = {}
+        # Maps each MAC address to its users, as (description of the user, network).
         self._macs: dict[str, list[tuple[str, str]]] = {}
         self._addresses = dict[tuple[str, str], str]()
         self._reserved = ReservedMacs(declared, home)
+        # Maps (network, MAC address) to the interface or port group that lists it under `allowed`.
         self._allowed: dict[tuple[str, str | None], str] = {}
         for end, interface in declared.endpoints().items():
             self._record_addresses(end, interface, declared.endpoint_mac(end))
@@ -276,10 +278,10 @@ class _JoinedNicCollector:
             return
         if any((name, member.mac) in self._nics for name in (member.domain, member.domain_name, member.name)):
             return
-        name = self._node(member, network.tenant)
+        name = self._choose_node_name(member, network.tenant)
         problem = member.problem or next(self._problems(member, network), "")
         group_name, group = find_port_group(network, member.portgroup)
-        bridge = self._bridge(member)
+        bridge = self._choose_bridge(member)
         origin = Section.NETWORKS.id(member.network)
         if group_name in network.portgroups:
             origin = Section.NETWORKS.part(member.network, group_name)
@@ -291,7 +293,7 @@ class _JoinedNicCollector:
             self.refused[Section.NODES.id(name)] = NicRefusal.of(member, problem)
             return
         end = f"{name}:{member.mac}"
-        holds_name = self._holders.get((member.network, member.domain_name)) == member.domain
+        holds_name = self._domain_by_name.get((member.network, member.domain_name)) == member.domain
         held_name = member.domain_name if holds_name else ""
         interface = _interface(member.network, member.ip, held_name, group_name, _SameGroup(group))
         self._record_addresses(end, interface, member.mac)
@@ -299,24 +301,24 @@ class _JoinedNicCollector:
         self.nodes[name] = node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
         for trunk_network in self._find_trunk_networks(member, group):
             self._macs[member.mac].append((end, trunk_network))
-        self._link(_link(end, bridge), end, origin)
+        self._add_link(_link(end, bridge), end, origin)
         vlans = unlinked({name: node.interfaces}, {end: bridge}, ()) if interface.trunk else ()
         for ends in vlans:
-            self._link(Link(ends=ends, kind="vlan"), ends[0], origin)
+            self._add_link(Link(ends=ends, kind="vlan"), ends[0], origin)
         self.meters[end] = member.meter
         if interface.acls:
             self.zones[end] = member.zone
 
-    def _link(self, link: Link, end: str, by: str) -> None:
+    def _add_link(self, link: Link, end: str, origin: str) -> None:
         self.links.append(link)
-        self.sources[Section.INTERFACES.id(end)] = self.sources[Section.LINKS.id(link_name(link))] = by
+        self.sources[Section.INTERFACES.id(end)] = self.sources[Section.LINKS.id(link_name(link))] = origin
 
-    def _bridge(self, member: JoinedNic) -> str | None:
+    def _choose_bridge(self, member: JoinedNic) -> str | None:
         host = member.host if self._declared.hosts else HOME
         may_have_bridge = self._declared.hosts or self._home in ("", member.host)
         return self._bridges.choose(member.network, host) if may_have_bridge else None
 
-    def _node(self, member: JoinedNic, tenant: str) -> str:
+    def _choose_node_name(self, member: JoinedNic, tenant: str) -> str:
         """Choose a unique node name for the VM that has this NIC.
 
         A VM with NICs in the networks of several tenants gets one node for each tenant.
@@ -345,9 +347,10 @@ class _JoinedNicCollector:
             if network.tenant == tenant and network.vlan is not None and name != member.network
         ]
 
-    def _reservations(self, mac: str, networks: Iterable[str]) -> Iterator[str]:
+    def _mac_problems(self, mac: str, networks: Iterable[str]) -> Iterator[str]:
         """Yield the reasons why the MAC address is invalid or reserved in the given networks."""
-        if int(mac[:2], 16) & 1 or mac == "00:00:00:00:00:00":
+        is_multicast = int(mac[:2], 16) & 1
+        if is_multicast or mac == "00:00:00:00:00:00":
             yield (
                 "the NIC's MAC address is a multicast address or all zeros; give the NIC another MAC address"
             )
@@ -366,7 +369,7 @@ class _JoinedNicCollector:
         """Yield the reasons why a NIC cannot join its network."""
         group, policy = find_port_group(network, member.portgroup)
         networks = (member.network, *self._find_trunk_networks(member, policy))
-        yield from self._reservations(member.mac, networks)
+        yield from self._mac_problems(member.mac, networks)
         for end, owner_network in self._macs.get(member.mac, ()):
             if owner_network in networks:
                 text = f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
@@ -379,7 +382,7 @@ class _JoinedNicCollector:
         if policy is None:
             remedy = suggest_name(group, network.portgroups, "the port groups are")
             yield f"the network has no port group '{group}'; {remedy or 'add the port group to the network'}"
-        if self._bridge(member) is None:
+        if self._choose_bridge(member) is None:
             yield f"host '{member.host}' has no bridge in this topology; add a bridge for the host"
         for text in member.ip.split():
             owner = self._addresses.get((member.network, strip_prefix_length(text)))

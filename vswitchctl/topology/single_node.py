@@ -36,7 +36,7 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
             chosen = document.addresses.get(interface_name, interface.chosen)
             interfaces[interface_name] = interface.model_copy(update={"chosen": chosen})
     node = node.model_copy(update={"standalone": standalone or node.standalone, "interfaces": interfaces})
-    links = document.links if document.links is not None else tuple(_links(topology, name, node))
+    links = document.links if document.links is not None else tuple(_choose_links(topology, name, node))
     unrelated_link = next((link for link in links if not is_of(link, name)), None)
     if unrelated_link is not None:
         raise UserError(
@@ -59,7 +59,7 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
     )
 
 
-def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link]:
+def _choose_links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link]:
     """Yield a link for each interface of a node.
 
     Existing links are reused. A missing link is created only if there is exactly one bridge to choose from.

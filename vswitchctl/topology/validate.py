@@ -69,17 +69,17 @@ def assemble(source: Source, standalone: StandaloneNodes | None = None) -> Docum
     if shape.topology is None:
         return Document(None, {}, sort_findings(findings))
     findings += _unreported(findings, empty_selection_warnings(source.data, source.place))
-    placing = SourceLocator(expansion, shape, source.place)
+    locator = SourceLocator(expansion, shape, source.place)
     broken = shape.broken | expansion.broken
     found = tuple(issues(shape.topology, broken))
     if standalone is not None and any(issue.severity == "error" for issue in found):
         # Leave references to these nodes unchecked. They are checked when the file is merged with them.
         elsewhere = {Section.NODES.id(name) for name in standalone(shape.topology)}
         found = tuple(issues(shape.topology, broken | elsewhere)) if elsewhere else found
-    findings += placing.findings(found)
+    findings += locator.findings(found)
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
-    return Document(topology, entity_sources(shape.topology, placing.place), sort_findings(findings))
+    return Document(topology, entity_sources(shape.topology, locator.place), sort_findings(findings))
 
 
 def _merge_findings(source: Source, findings: Iterable[Finding]) -> list[Finding]:

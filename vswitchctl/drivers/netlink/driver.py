@@ -90,11 +90,15 @@ class NetlinkDriver:
         self._lock = threading.RLock()
         self._watch = Watch()
         self._host = HostNamespaces()
+        # The identity (inode number, ctime) of each namespace that this daemon does not manage.
         self._foreign: dict[str, tuple[int, int]] = {}
-        self._refused: dict[str, str] = {}
+        self._refusal_reasons: dict[str, str] = {}
         self._unmounted_at: dict[str, float] = {}
+        # The namespaces that must be read again. DIRECTORY asks for a new scan of /run/netns.
         self._dirty: set[str] = {ROOT, DIRECTORY}
+        # True if the root namespace must be read again for a change that needs no `on_change` call.
         self._outdated = False
+        # The ifindexes of the devices in the root namespace that must be read again.
         self._dirty_links: set[int] = set()
         self._assembler = Assembler()
         self._observed: ObservedNetlink | None = None
@@ -105,7 +109,7 @@ class NetlinkDriver:
         self._directory = kernel.Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         self._mounts = Mounts()
-        self._mounts_read = Mounts()
+        self._mounts_for_readers = Mounts()
         self._watch.add(self._directory, DIRECTORY)
         self._watch.add(self._mounts, MOUNTS, URGENT)
         self._watch.add(self._wake_read, WAKE)
@@ -129,7 +133,7 @@ class NetlinkDriver:
             self._watch.close()
             self._directory.close()
             self._mounts.close()
-            self._mounts_read.close()
+            self._mounts_for_readers.close()
             os.close(self._wake_read)
             os.close(self._wake_write)
 
@@ -261,7 +265,7 @@ class NetlinkDriver:
 
     def _foreign_namespaces(self) -> dict[str, str]:
         names = (name for name, owner in self._host.names.items() if owner is None)
-        return {name: self._refused.get(name, "") for name in names}
+        return {name: self._refusal_reasons.get(name, "") for name in names}
 
     def _follow(self) -> None:
         while True:
@@ -299,7 +303,7 @@ class NetlinkDriver:
         pass them, because epoll does not report a mount table change twice. Other threads can omit `ready`,
         because this method checks the mount table through a second file descriptor.
         """
-        changed = {MOUNTS} if self._mounts_read.changed() else set()
+        changed = {MOUNTS} if self._mounts_for_readers.changed() else set()
         for name in self._watch.ready(0) | changed | set(ready):
             if name == DIRECTORY:
                 self._names_changed()
@@ -312,7 +316,7 @@ class NetlinkDriver:
         contents = self._host.contents.get(name)
         links: set[int] = set()
 
-        def look(kind: int, body: bytes) -> None:
+        def handle_event(kind: int, body: bytes) -> None:
             if name == ROOT:
                 self._forget_changed_filters(kind, body)
             if name in self._dirty or kind in FILTER_EVENTS:
@@ -321,12 +325,13 @@ class NetlinkDriver:
                 self._outdated = self._outdated or (name == ROOT and outdates_cache(contents, kind, body))
                 return
             if name == ROOT and kind in LINK_EVENTS:
-                links.add(parse_link_header(body)[1])
+                links.add(_link_index(body))
             else:
-                self._mark(name)
+                self._mark_dirty(name)
 
-        if self._host.channels[name].drain(look):
-            self._mark(name)
+        has_lost_events = self._host.channels[name].drain(handle_event)
+        if has_lost_events:
+            self._mark_dirty(name)
             self._filters.forget_all()
         self._must_notify = self._must_notify or not links <= self._dirty_links
         self._dirty_links |= links
@@ -337,9 +342,9 @@ class NetlinkDriver:
             if index is not None and self._filters.forget(index):
                 self._must_notify = True
         elif kind == rtnl.RTM_DELLINK:
-            self._filters.forget(parse_link_header(body)[1])
+            self._filters.forget(_link_index(body))
 
-    def _mark(self, name: str) -> None:
+    def _mark_dirty(self, name: str) -> None:
         self._must_notify = self._must_notify or name not in self._dirty
         self._dirty.add(name)
 
@@ -357,7 +362,7 @@ class NetlinkDriver:
 
     def _names_changed(self) -> None:
         for name, deleted in self._directory.names():
-            self._mark(DIRECTORY)
+            self._mark_dirty(DIRECTORY)
             if deleted:
                 # Close the sockets in the deleted namespace, so that the kernel can destroy it.
                 self._forget(name)
@@ -376,7 +381,7 @@ class NetlinkDriver:
             name: channel.identity for name, channel in self._host.channels.items() if name != ROOT
         }
         if mounted != open_namespaces | self._foreign:
-            self._mark(DIRECTORY)
+            self._mark_dirty(DIRECTORY)
         for name, identity in open_namespaces.items():
             if mounted.get(name) != identity:
                 self._forget(name)
@@ -496,14 +501,17 @@ class NetlinkDriver:
         self._foreign = {
             name: identity for name, identity in self._foreign.items() if named.get(name) == identity
         }
-        self._refused = {name: LINKED_NAMESPACE.format(name) for name in kernel.linked_namespaces()}
+        self._refusal_reasons = {name: LINKED_NAMESPACE.format(name) for name in kernel.linked_namespaces()}
         for name, identity in named.items():
-            if identity is not None and identity[0] == self._host.inode:
-                self._refused[name] = OWN_NAMESPACE.format(name)
+            if identity is None:
+                continue
+            inode, _ = identity
+            if inode == self._host.inode:
+                self._refusal_reasons[name] = OWN_NAMESPACE.format(name)
                 self._foreign[name] = identity
         external = [name for name, contents in self._host.contents.items() if contents.external is not None]
         self._host.names.clear()
-        self._host.names.update(dict.fromkeys((*self._foreign, *self._refused, *external)))
+        self._host.names.update(dict.fromkeys((*self._foreign, *self._refusal_reasons, *external)))
         unmounted = [name for name, identity in named.items() if identity is None]
         for name in unmounted:
             owner = self._host.marked(name)
@@ -553,6 +561,11 @@ class NetlinkDriver:
             return channel
         finally:
             os.close(descriptor)
+
+
+def _link_index(body: bytes) -> int:
+    """Return the ifindex of the device that a link event describes."""
+    return parse_link_header(body)[1]
 
 
 def _vm_devices(change: Change) -> tuple[str, ...]:

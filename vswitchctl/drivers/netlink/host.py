@@ -79,7 +79,9 @@ class HostNamespaces:
     The dictionaries are keyed by namespace name, with '' for the root namespace.
 
     `names` lists the files in /run/netns that belong to other programs or are left over from a crash.
+    The value is the owner of a leftover file, and None for the file of another program.
     `dropped` lists deleted namespaces, so that the driver can close their sockets.
+    `inode` is the inode number of the daemon's own network namespace.
     """
 
     channels: dict[str, Channel] = field(default_factory=dict)

@@ -44,6 +44,9 @@ IN_DELETE = 0x200
 IN_NONBLOCK = os.O_NONBLOCK
 IN_CLOEXEC = os.O_CLOEXEC
 
+INOTIFY_EVENT = struct.Struct("iIII")
+"""The header of an inotify event: watch descriptor, mask, cookie and the length of the name that follows."""
+
 # These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h.
 SIOCGIFINDEX = 0x8933
 SIOCETHTOOL = 0x8946
@@ -82,6 +85,7 @@ def prepare_netns_dir() -> None:
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
+            # EINVAL means that the directory is not a mount point yet, so bind it to itself first.
             mount(str(NETNS_DIR), str(NETNS_DIR), flags=MS_BIND | MS_REC)
             mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
     finally:
@@ -156,7 +160,9 @@ def name_namespace(name: str, mark: str) -> None:
         _create_marked_file(path, mark)
     except FileExistsError:
         old_mark = read_mark(name)
-        if named_namespaces().get(name) is not None or (old_mark and _host_of(old_mark) != _host_of(mark)):
+        is_mounted = named_namespaces().get(name) is not None
+        is_from_other_daemon = bool(old_mark) and _host_of(old_mark) != _host_of(mark)
+        if is_mounted or is_from_other_daemon:
             raise
         # Reuse the existing file. It is left over from a crash, and no namespace is mounted on it.
         path.write_text(mark)
@@ -234,9 +240,10 @@ class Inotify:
             return
         offset = 0
         while offset < len(data):
-            _, mask, _, length = struct.unpack_from("iIII", data, offset)
-            name = data[offset + 16 : offset + 16 + length].rstrip(b"\0")
-            offset += 16 + length
+            _, mask, _, length = INOTIFY_EVENT.unpack_from(data, offset)
+            name_start = offset + INOTIFY_EVENT.size
+            name = data[name_start : name_start + length].rstrip(b"\0")
+            offset = name_start + length
             yield os.fsdecode(name), bool(mask & (IN_DELETE | IN_MOVED_FROM))
 
     def close(self) -> None:
@@ -244,6 +251,7 @@ class Inotify:
 
 
 def _ethtool(descriptor: int, device: str, command: int, data: int) -> int:
+    """Run an ethtool command with a `struct ethtool_value`, and return the data of the reply."""
     value = (ctypes.c_uint32 * 2)(command, data)
     fcntl.ioctl(descriptor, SIOCETHTOOL, struct.pack("16sP", device.encode(), ctypes.addressof(value)))
     return int(value[1])

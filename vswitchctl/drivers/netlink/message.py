@@ -82,12 +82,24 @@ In a request, it asks the kernel to choose an ID. In a reply, it means that the 
 LO_INDEX = 1
 """The ifindex of the loopback device, which is the same in every network namespace."""
 
+# struct nlmsghdr: length, type, flags, sequence number, port ID
 HEADER = struct.Struct("=IHHII")
+# struct ifinfomsg: family, type, ifindex, flags, mask of the flags to change
 LINK = struct.Struct("=BxHiII")
+# struct ifaddrmsg: family, prefix length, flags, scope, ifindex
 ADDRESS = struct.Struct("=BBBBi")
+# struct rtmsg: family, destination length, source length, TOS, table, protocol, scope, type, flags
 ROUTE = struct.Struct("=BBBBBBBBI")
+# struct tcmsg: family, ifindex, handle, parent, info
 QDISC = struct.Struct("=BxxxiIII")
+# struct nlattr: length, type
 ATTRIBUTE = struct.Struct("=HH")
+
+_EMPTY_LINK_HEADER = bytes(LINK.size)
+"""The link header of a request that selects its devices by an attribute instead of an ifindex."""
+
+_NSID_HEADER = bytes(4)
+"""An empty `struct rtgenmsg`, padded to four bytes."""
 
 
 def attribute_numbers(message: type) -> dict[str, int]:
@@ -103,7 +115,8 @@ NETNSA = attribute_numbers(nsidmsg)
 
 def attribute(kind: int, payload: bytes) -> bytes:
     """Encode one netlink attribute, padded to a multiple of four bytes."""
-    return ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+    padding = bytes(-len(payload) % 4)
+    return ATTRIBUTE.pack(ATTRIBUTE.size + len(payload), kind) + payload + padding
 
 
 def _nested(kind: int, *attributes: bytes) -> bytes:
@@ -120,7 +133,7 @@ def _u32(kind: int, value: int) -> bytes:
 
 def request(kind: int, flags: int, body: bytes) -> bytes:
     """Encode a netlink request. The sequence number is filled in when the request is sent."""
-    return HEADER.pack(16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0) + body
+    return HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0) + body
 
 
 def mac_bytes(mac: str) -> bytes:
@@ -147,7 +160,7 @@ def _new_link_attributes(name: str, mtu: int) -> bytes:
     after a crash.
     """
     return (
-        LINK.pack(0, 0, 0, 0, 0)
+        _EMPTY_LINK_HEADER
         + _text(IFLA["IFLA_IFNAME"], name)
         + _u32(IFLA["IFLA_MTU"], mtu)
         + _u32(IFLA["IFLA_GROUP"], UNFINISHED)
@@ -182,9 +195,9 @@ def new_bridge(name: str, mtu: int) -> bytes:
     bring the bridge up. This explicit MTU change stops the kernel from adjusting the MTU automatically
     (br_mtu_auto_adjust).
     """
-    return request(
-        rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new_link_attributes(name, mtu ^ 1) + _PLAIN_BRIDGE
-    )
+    mtu_off_by_one = mtu ^ 1
+    body = _new_link_attributes(name, mtu_off_by_one) + _PLAIN_BRIDGE
+    return request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, body)
 
 
 def disable_stp_and_snooping(name: str) -> bytes:
@@ -192,7 +205,7 @@ def disable_stp_and_snooping(name: str) -> bytes:
 
     Without snooping, the bridge floods multicast frames to all ports.
     """
-    body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
+    body = _EMPTY_LINK_HEADER + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
     return request(rtnl.RTM_NEWLINK, 0, body)
 
 
@@ -210,7 +223,7 @@ def disable_learning(name: str) -> bytes:
     """
     ageing = _nested(IFLA_INFO_DATA, _u32(IFLA_BR_AGEING_TIME, 0))
     info = _nested(IFLA["IFLA_LINKINFO"], attribute(IFLA_INFO_KIND, b"bridge\0"), ageing)
-    return request(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + info)
+    return request(rtnl.RTM_NEWLINK, 0, _EMPTY_LINK_HEADER + _text(IFLA["IFLA_IFNAME"], name) + info)
 
 
 def set_link(
@@ -252,7 +265,7 @@ def disable_link_local(name: str) -> bytes:
     A device that only forwards frames needs no address.
     """
     inner = _nested(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([IN6_ADDR_GEN_MODE_NONE])))
-    body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _nested(IFLA["IFLA_AF_SPEC"], inner)
+    body = _EMPTY_LINK_HEADER + _text(IFLA["IFLA_IFNAME"], name) + _nested(IFLA["IFLA_AF_SPEC"], inner)
     return request(rtnl.RTM_NEWLINK, 0, body)
 
 
@@ -272,7 +285,7 @@ def delete_group(group: int) -> bytes:
 
     The kernel then waits for only one RCU grace period (31 ms) in total, instead of once per device.
     """
-    return request(rtnl.RTM_DELLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _u32(IFLA["IFLA_GROUP"], group))
+    return request(rtnl.RTM_DELLINK, 0, _EMPTY_LINK_HEADER + _u32(IFLA["IFLA_GROUP"], group))
 
 
 def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
@@ -331,13 +344,13 @@ def new_nsid(descriptor: int) -> bytes:
 
     The ID is valid only in the namespace from which the request is sent.
     """
-    body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)
+    body = _NSID_HEADER + _u32(NETNSA["NETNSA_FD"], descriptor)
     return request(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))
 
 
 def get_nsid(descriptor: int) -> bytes:
     """Return the request that reads the ID (nsid) of a namespace. `parse_nsid` decodes the reply."""
-    return request(rtnl.RTM_GETNSID, 0, bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor))
+    return request(rtnl.RTM_GETNSID, 0, _NSID_HEADER + _u32(NETNSA["NETNSA_FD"], descriptor))
 
 
 def get_link(index: int) -> bytes:
@@ -354,4 +367,4 @@ def dump(kind: int) -> bytes:
     body = bytes(QDISC.size if kind == rtnl.RTM_GETQDISC else LINK.size)
     if kind == rtnl.RTM_GETLINK:
         body += _u32(IFLA["IFLA_EXT_MASK"], RTEXT_FILTER_SKIP_STATS)
-    return HEADER.pack(16 + len(body), kind, NLM_F_REQUEST | NLM_F_DUMP, 0, 0) + body
+    return HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | NLM_F_DUMP, 0, 0) + body

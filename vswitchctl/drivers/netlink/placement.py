@@ -19,7 +19,7 @@ class Placement:
     """A plan that says which existing Linux bridges and veth pairs to reuse or delete.
 
     - `bridges` and `pairs` identify the reusable devices. Their key is the `id()` of a requested change.
-    - `doomed` lists the devices to delete.
+    - `doomed` maps each device to delete to the change that requires it, or to None for a crash leftover.
     - `refused` lists the requested changes that cannot be applied, each with an error message.
     """
 
@@ -62,24 +62,21 @@ def _place_pair(
     host: HostNamespaces, change: Change, owned: Mapping[str, list[LocatedLink]], placement: Placement
 ) -> None:
     spec: VethSpec = change.desired
-    marked = owned.get(str(change.key), [])
-    pair = _find_reusable_pair(host, spec, marked)
+    tagged_ends = owned.get(str(change.key), [])
+    pair = _find_reusable_pair(host, spec, tagged_ends)
     if pair is None:
         for end in (spec.a, spec.b):
             occupant = _find_existing_device(host, end)
-            if occupant is None or occupant in marked:
+            if occupant is None or occupant in tagged_ends:
                 continue
-            if (
-                occupant.link.owner is None
-                and not occupant.link.unfinished
-                and not _is_peer_of(occupant, marked, host)
-            ):
+            is_unmanaged = occupant.link.owner is None and not occupant.link.unfinished
+            if is_unmanaged and not _is_peer_of(occupant, tagged_ends, host):
                 placement.refused.append((change, _describe_name_conflict(end.name, end.namespace)))
                 return
             placement.doomed[occupant] = change
     else:
         placement.pairs[id(change)] = pair
-    for stray in marked:
+    for stray in tagged_ends:
         if pair is None or stray not in pair:
             placement.doomed[stray] = change
 
@@ -90,7 +87,7 @@ def _find_existing_device(host: HostNamespaces, end: VethEnd) -> LocatedLink | N
 
 
 def _find_reusable_pair(
-    host: HostNamespaces, spec: VethSpec, marked: Sequence[LocatedLink]
+    host: HostNamespaces, spec: VethSpec, tagged_ends: Sequence[LocatedLink]
 ) -> tuple[LocatedLink, LocatedLink] | None:
     """Return the two interfaces of an existing veth pair if the pair can be reused, or else None.
 
@@ -101,12 +98,12 @@ def _find_reusable_pair(
     b = _find_existing_device(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):
         return None
-    return (a, b) if a in marked or b in marked else None
+    return (a, b) if a in tagged_ends or b in tagged_ends else None
 
 
-def _is_peer_of(located: LocatedLink, marked: Sequence[LocatedLink], host: HostNamespaces) -> bool:
+def _is_peer_of(located: LocatedLink, tagged_ends: Sequence[LocatedLink], host: HostNamespaces) -> bool:
     """Return whether a device is the veth peer of any of the given interfaces."""
-    return any(are_peers(located, end, host.contents) for end in marked)
+    return any(are_peers(located, end, host.contents) for end in tagged_ends)
 
 
 def describe_creation_error(change: Change, error: OSError) -> str:
@@ -117,6 +114,7 @@ def describe_creation_error(change: Change, error: OSError) -> str:
     if error.errno != errno.EEXIST:
         return refused(change, error)
     spec: Any = change.desired
+    # The message puts quotes around the name, so a pair of names needs only the inner quotes.
     name = change.name if change.kind is Kind.LINUX_BRIDGE else f"{spec.a.name}' or '{spec.b.name}"
     return _describe_name_conflict(name)
 

@@ -99,7 +99,7 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
         link = _read_link(channel, index)
         for device in filter(None, (former, link)):
             if device.kind == "veth" and not (device.is_host_side or index in before.global_addresses):
-                but_taps = object()
+                but_taps = object()  # A new version token makes `Assembler` find the veth pairs again.
             elif device.kind != TAP or device.tun:
                 return None
         unchecksummed.discard(index)
@@ -202,7 +202,7 @@ class VethPairs:
 
 def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
     """Find the veth pairs of vswitchctl in the given namespaces, and classify them as intact or broken."""
-    veth_pairs = VethPairs({}, {}, {})
+    veth_pairs = VethPairs(whole={}, broken={}, ends={})
     for key, ends in ends_by_owner(contents).items():
         specs = tuple(contents[end.namespace].end(end.namespace, end.link) for end in ends)
         owner = ends[0].link.owner
@@ -223,7 +223,8 @@ class Assembler:
     """
 
     def __init__(self) -> None:
-        self._known: tuple[tuple[object, ...], VethPairs] | None = None
+        self._veth_pairs: VethPairs | None = None
+        self._veth_inputs: tuple[object, ...] = ()
 
     def assemble(
         self, contents: Mapping[str, Contents], names: Mapping[str, Owner | None]
@@ -234,9 +235,10 @@ class Assembler:
         such as the namespaces of other programs.
         """
         inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
-        if self._known is None or self._known[0] != inputs:
-            self._known = inputs, find_veth_pairs(contents)
-        return _assemble(contents, names, self._known[1])
+        if self._veth_pairs is None or self._veth_inputs != inputs:
+            self._veth_pairs = find_veth_pairs(contents)
+            self._veth_inputs = inputs
+        return _assemble(contents, names, self._veth_pairs)
 
 
 def _assemble(
@@ -280,7 +282,7 @@ def _tap_spec(alias: str, bridge: str, group: int, is_up: bool) -> TapSpec | Non
     mark = parse_tap_mark(alias)
     # TAP devices for Open vSwitch must be in the interface group PLUGGED, which nftables isolates.
     # Report a TAP device as down if its interface group is wrong, so that the daemon repairs it.
-    has_correct_group = (group == PLUGGED) is not bool(bridge)
+    has_correct_group = group != PLUGGED if bridge else group == PLUGGED
     return None if mark is None else TapSpec(*mark, master=bridge, up=is_up and has_correct_group)
 
 

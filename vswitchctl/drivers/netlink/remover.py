@@ -21,29 +21,32 @@ class Remover(Work):
         tap_plugging.restore_taps(self, [change for change in changes if change.kind is Kind.TAP])
         underlays.clear_underlays(self, [change for change in changes if change.kind is Kind.UNDERLAY])
         changes = [change for change in changes if change.kind not in (Kind.TAP, Kind.UNDERLAY)]
-        self._dropping = {str(change.key) for change in changes if change.kind is Kind.NAMESPACE}
+        self._doomed_namespaces = {str(change.key) for change in changes if change.kind is Kind.NAMESPACE}
+        # Devices that a crash left half-configured are deleted too. They belong to no change.
         to_delete: dict[LocatedLink, Change | None] = dict.fromkeys(self.unfinished())
         ends = ends_by_owner(self.host.contents)
         for change in changes:
             if change.kind is Kind.LINUX_BRIDGE:
-                to_delete.update(dict.fromkeys(self._bridge(change), change))
+                to_delete.update(dict.fromkeys(self._find_bridge(change), change))
             elif change.kind is Kind.VETH:
-                to_delete.update(dict.fromkeys(self._links(ends.get(str(change.key), [])), change))
+                to_delete.update(
+                    dict.fromkeys(self._choose_ends_to_delete(ends.get(str(change.key), [])), change)
+                )
             elif change.kind is Kind.TUN:
-                to_delete.update(dict.fromkeys(self._tun(change), change))
+                to_delete.update(dict.fromkeys(self._find_tun(change), change))
         self.delete(host_addresses.restore_host_addresses(self, to_delete))
         self.done(sum(change.kind is not Kind.NAMESPACE for change in changes))
         for change in changes:
             if change.kind is Kind.NAMESPACE:
-                self._drop(change)
+                self._delete_namespace(change)
         self.done(sum(change.kind is Kind.NAMESPACE for change in changes))
 
-    def _bridge(self, change: Change) -> Iterator[LocatedLink]:
+    def _find_bridge(self, change: Change) -> Iterator[LocatedLink]:
         link = self.host.link(ROOT, str(change.key))
         if link is not None and link.kind == "bridge" and link.owner == change.owner:
             yield LocatedLink(ROOT, link)
 
-    def _tun(self, change: Change) -> Iterator[LocatedLink]:
+    def _find_tun(self, change: Change) -> Iterator[LocatedLink]:
         """Yield the TUN device to delete, if it still exists and belongs to vswitchctl.
 
         The device is deleted explicitly, even if its namespace is being deleted. A running process could
@@ -53,21 +56,22 @@ class Remover(Work):
         if link is not None and link.tun is not None and link.marked == change.owner:
             yield LocatedLink(str(change.key), link)
 
-    def _links(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
+    def _choose_ends_to_delete(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
         """Choose which interfaces to delete in order to remove a veth pair.
 
         Deleting one interface of an intact pair removes both. Interfaces are skipped if their namespace is
         about to be deleted. Their peers are still deleted explicitly, because a running process can keep a
         deleted namespace alive.
         """
-        staying = [end for end in ends if end.namespace not in self._dropping]
+        staying = [end for end in ends if end.namespace not in self._doomed_namespaces]
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
         return staying[:1] if is_pair else staying
 
-    def _drop(self, change: Change) -> None:
+    def _delete_namespace(self, change: Change) -> None:
         name = str(change.key)
         contents = self.host.contents.get(name)
         owner = contents.owner if contents is not None else self.host.names.get(name)
+        # An external namespace belongs to another program, so it is only read again.
         if change.observed.external:
             self.touched.add(name)
             return

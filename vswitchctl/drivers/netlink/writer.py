@@ -69,11 +69,11 @@ class Writer(Work):
             tap_plugging.plug_taps(self, by_kind[Kind.TAP])
             return
         self._wanted_routes: dict[str, tuple[Change, frozenset[RouteSpec]]] = {}
-        self._namespaces(by_kind[Kind.NAMESPACE])
+        self._set_namespaces(by_kind[Kind.NAMESPACE])
         self._placement = self._place(by_kind[Kind.LINUX_BRIDGE], by_kind[Kind.VETH])
         self.delete(host_addresses.restore_host_addresses(self, self._placement.doomed))
-        self._linux_bridges(by_kind[Kind.LINUX_BRIDGE])
-        self._veths(by_kind[Kind.VETH])
+        self._set_linux_bridges(by_kind[Kind.LINUX_BRIDGE])
+        self._set_veths(by_kind[Kind.VETH])
         tap_plugging.plug_taps(self, by_kind[Kind.TAP])
         self._replace_tuns(by_kind[Kind.TUN])
         tuns.configure_tuns(self, by_kind[Kind.TUN])
@@ -82,13 +82,13 @@ class Writer(Work):
         self._set_routes()
         self.done(len(by_kind[Kind.NAMESPACE]))
 
-    def _namespaces(self, changes: Sequence[Change]) -> None:
+    def _set_namespaces(self, changes: Sequence[Change]) -> None:
         new = []
         for change in changes:
             name = str(change.key)
             if change.desired.external:
                 if name not in self.host.channels:
-                    run_in_thread(partial(self._join, change))
+                    run_in_thread(partial(self._open_external_namespace, change))
             elif self.host.is_foreign(name):
                 self.fail(change, _describe_namespace_conflict(name))
             elif name in self.host.channels:
@@ -102,17 +102,17 @@ class Writer(Work):
         for change in self.good(changes):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
-    def _join(self, change: Change) -> None:
+    def _open_external_namespace(self, change: Change) -> None:
         """Open the namespace of another program. Call this method in a separate thread."""
         name = str(change.key)
         try:
-            with ExitStack() as opened, ExitStack() as unfinished:
+            with ExitStack() as always, ExitStack() as on_failure:
                 descriptor = open_namespace(name)
-                opened.callback(os.close, descriptor)
+                always.callback(os.close, descriptor)
                 channel, contents = enter_external(self.host, name, descriptor)
-                unfinished.callback(channel.close)
+                on_failure.callback(channel.close)
                 channel.nsid = self._assign_nsid(descriptor)
-                unfinished.pop_all()
+                on_failure.pop_all()
         except ApplyError as error:
             self.fail(change, error.message)
         except OSError as error:
@@ -144,17 +144,17 @@ class Writer(Work):
         Return a netlink connection to the namespace. The connection does not receive events yet, because the
         driver's own setup would cause needless events. Raises OSError.
         """
-        with ExitStack() as opened, ExitStack() as unfinished:
-            opened.callback(os.close, descriptor)
+        with ExitStack() as always, ExitStack() as on_failure:
+            always.callback(os.close, descriptor)
             setns(descriptor)
-            channel = unfinished.enter_context(closing(Channel(0)))
+            channel = on_failure.enter_context(closing(Channel(0)))
             (error,) = channel.run([_loopback_request(spec)])
             if error is not None:
                 raise error
             channel.nsid = self._assign_nsid(descriptor)
             kernel.name_namespace(name, self.host.mark(spec.owner))
             channel.identity = kernel.identity(name)
-            unfinished.pop_all()
+            on_failure.pop_all()
         return channel
 
     def _assign_nsid(self, descriptor: int) -> int | None:
@@ -176,7 +176,7 @@ class Writer(Work):
             self.fail(change, reason)
         return placement
 
-    def _linux_bridges(self, changes: Sequence[Change]) -> None:
+    def _set_linux_bridges(self, changes: Sequence[Change]) -> None:
         creations = Batch()
         batch = Batch()
         for change in self.good(changes):
@@ -203,10 +203,11 @@ class Writer(Work):
         """
         links = self.host.contents[ROOT].links.values()
         existing = {link.name for link in links if link.kind == "bridge"}
+        requested = {str(change.key) for change in changes}
         succeeded = {str(change.key) for change in self.good(changes)}
-        self._masters = existing - {str(change.key) for change in changes} | succeeded
+        self._ready_bridges = (existing - requested) | succeeded
 
-    def _veths(self, changes: Sequence[Change]) -> None:
+    def _set_veths(self, changes: Sequence[Change]) -> None:
         ready = [change for change in self.good(changes) if self._check_namespaces_and_bridges(change)]
         self._create_pairs([change for change in ready if id(change) not in self._placement.pairs])
         self._protect(dict(self._end_filters(ready)))
@@ -267,7 +268,7 @@ class Writer(Work):
                     ),
                 )
                 return False
-            if end.master is not None and end.master not in self._masters:
+            if end.master is not None and end.master not in self._ready_bridges:
                 self.fail(
                     change,
                     (
@@ -285,12 +286,12 @@ class Writer(Work):
             for change in changes:
                 first, second = _ends(change)
                 try:
-                    descriptor = _descriptor(first, second, descriptors, self.host.channels)
+                    descriptor = _open_peer_namespace(first, second, descriptors, self.host.channels)
                 except OSError as error:
                     self.fail(change, f"cannot open namespace '{second.namespace}': {error.strerror}")
                     continue
-                peer = message.VethPeer(second.name, second.mtu, _first_mac(second), descriptor)
-                request = message.new_veth(first.name, first.mtu, _first_mac(first), peer)
+                peer = message.VethPeer(second.name, second.mtu, _initial_mac(second), descriptor)
+                request = message.new_veth(first.name, first.mtu, _initial_mac(first), peer)
                 batches[first.namespace].add(change, request)
                 self.touched.add(second.namespace)
             for namespace, batch in batches.items():
@@ -300,7 +301,7 @@ class Writer(Work):
                 os.close(descriptor)
 
     def _set_end(self, change: Change, end: VethEnd, batch: Batch) -> None:
-        before = self._before(change, end)
+        before = self._former_settings(change, end)
         channel = self.host.channels[end.namespace]
         try:
             index = channel.index(end.name)
@@ -314,7 +315,9 @@ class Writer(Work):
                 ),
             )
             return
-        if not end.namespace and not end.addresses:
+        if before is not None and before.master and master is None:
+            master = 0  # The ifindex 0 detaches the interface from its former bridge.
+        if end.namespace == ROOT and not end.addresses:
             batch.add(change, message.disable_link_local(end.name), NO_IPV6_ERRNOS)
         attributes = message.set_link(
             end.name,
@@ -323,14 +326,14 @@ class Writer(Work):
             # Set the MTU and MAC address only on a reused interface. A new interface already has them.
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
-            master=0 if before is not None and before.master and master is None else master,
+            master=master,
             group=_interface_group(end),
         )
         batch.add(change, attributes)
         current_addresses = before.addresses if before is not None else frozenset[str]()
         set_addresses(change, index, end.addresses, current_addresses, batch)
 
-    def _before(self, change: Change, end: VethEnd) -> VethEnd | None:
+    def _former_settings(self, change: Change, end: VethEnd) -> VethEnd | None:
         """Return the settings that a veth interface had before this update, or None if it is new."""
         reused = self._placement.pairs.get(id(change))
         if reused is None:
@@ -341,7 +344,7 @@ class Writer(Work):
     def _set_checksum(self, change: Change, end: VethEnd) -> None:
         reused = self._placement.pairs.get(id(change))
         if reused is None and end.tx_checksum:
-            return
+            return  # A new veth interface already has the offload turned on.
         try:
             kernel.set_tx_checksum(self.host.channels[end.namespace].fileno(), end.name, end.tx_checksum)
         except OSError as error:
@@ -367,10 +370,10 @@ class Writer(Work):
         """
         for namespace in self.touched - {ROOT} - self._wanted_routes.keys():
             if namespace in self.host.contents and self.host.contents[namespace].routes:
-                self._keep_routes(namespace, self.host.contents[namespace])
+                self._restore_routes(namespace, self.host.contents[namespace])
         for namespace, (change, wanted) in self._wanted_routes.items():
             current_routes = (
-                self._routes_now(namespace) if wanted or namespace in self.host.contents else frozenset()
+                self._read_routes(namespace) if wanted or namespace in self.host.contents else frozenset()
             )
             is_external = change.desired.external
             batch = Batch()
@@ -379,12 +382,12 @@ class Writer(Work):
             # A route without a next hop (an on-link route) is used to reach a gateway outside the subnet.
             # If an on-link route is configured, overwrite any manually added routes that conflict.
             has_on_link_route = any(not spec.via for spec in wanted)
-            devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
+            devices = self._read_ifindexes(namespace) if has_on_link_route and wanted - current_routes else {}
             for spec in sorted(wanted - current_routes, key=_route_order):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements.
                     # Adding a default route fails with EEXIST if an advertised route has the same metric.
-                    for device in self._devices(namespace, only_ours=is_external).values():
+                    for device in self._read_ifindexes(namespace, only_ours=is_external).values():
                         batch.add(
                             change,
                             message.delete_advertised_default_route(device),
@@ -400,18 +403,18 @@ class Writer(Work):
                 batch.add(change, request, part=_describe_route(spec))
             self.send(namespace, batch, _describe_external_route_error if is_external else None)
 
-    def _keep_routes(self, namespace: str, before: Contents) -> None:
+    def _restore_routes(self, namespace: str, before: Contents) -> None:
         """Restore the routes that the kernel deleted when an interface was recreated."""
-        lost = sorted(before.routes - self._routes_now(namespace), key=str)
+        lost = sorted(before.routes - self._read_routes(namespace), key=str)
         # Ignore errors. If a route is still missing, the driver notices when it next reads the routes.
         self.host.channels[namespace].run([message.route(spec, add=True) for spec in lost])
 
-    def _devices(self, namespace: str, *, only_ours: bool = False) -> dict[str, int]:
+    def _read_ifindexes(self, namespace: str, *, only_ours: bool = False) -> dict[str, int]:
         """Read the devices of a namespace from the kernel, and return their ifindexes by name."""
         links = map(parse_link, self.host.channels[namespace].dump(rtnl.RTM_GETLINK))
         return {link.name: link.index for link in links if link.owner is not None or not only_ours}
 
-    def _routes_now(self, namespace: str) -> frozenset[RouteSpec]:
+    def _read_routes(self, namespace: str) -> frozenset[RouteSpec]:
         routes = map(parse_route, self.host.channels[namespace].dump(rtnl.RTM_GETROUTE))
         return frozenset(spec for spec in routes if spec is not None)
 
@@ -429,7 +432,7 @@ def _interface_group(end: VethEnd) -> int:
     return 0
 
 
-def _first_mac(end: VethEnd) -> str | None:
+def _initial_mac(end: VethEnd) -> str | None:
     """Return the MAC address of a new veth device, or None to let the kernel choose it.
 
     A Linux bridge without an address of its own takes the lowest address of its ports
@@ -443,7 +446,7 @@ def _loopback_request(spec: NamespaceSpec) -> bytes:
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 
-def _descriptor(
+def _open_peer_namespace(
     home: VethEnd, end: VethEnd, opened: dict[str, int], channels: Mapping[str, Channel]
 ) -> int | None:
     """Return a file descriptor for the network namespace of the veth interface `end`.

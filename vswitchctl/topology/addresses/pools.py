@@ -103,15 +103,16 @@ class NetworkPools:
         subnets = [_subnet_span(subnet) for subnet in self._index.subnets]
         blocked = blocked_addresses(topology, name, self._index.subnets)
         ranges = self._group_by_subnet(map(Span.of, network.range))
-        holes = self._group_by_subnet(named.in_network(name, subnets))
+        named_spans = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
         for position, subnet_span in enumerate(subnets):
             # The topology may mention the whole subnet, for example in a port security allow list.
             # Ignore a mention of the whole subnet, because excluding it would leave no address to assign.
             excluded = [
                 *blocked.overlapping(subnet_span),
-                *(span for span in holes[position] if span != subnet_span),
+                *(span for span in named_spans[position] if span != subnet_span),
             ]
+            # A subnet of one address keeps that address, even if the topology mentions it.
             skipped = named.everywhere[subnet_span.version] if subnet_span.first < subnet_span.last else ()
             free = AddressSequence(without(ranges[position] or [subnet_span], excluded), skipped)
             subnet = self._index.subnets[position]
@@ -137,8 +138,8 @@ def blocked_addresses(topology: Topology, name: str, subnets: Iterable[AnyNetwor
     """Return the addresses of a network that an interface can neither get nor keep automatically."""
     network = topology.networks[name]
     servers = (str(service.address) for service in service_addresses(topology, name))
-    edges = chain.from_iterable(map(_network_and_broadcast, subnets))
-    return SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *edges))
+    boundary_addresses = chain.from_iterable(map(_network_and_broadcast, subnets))
+    return SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *boundary_addresses))
 
 
 def _outermost_subnets(index: SubnetIndex) -> Iterator[AnyNetwork]:
@@ -168,7 +169,8 @@ class SubnetPool:
         self._has_range = has_range
         self._free = free
         self._blocked = blocked
-        self._next_try: dict[int, int] = {}
+        # Maps the position of each address that is known to be used to the next position worth trying.
+        self._skip_to: dict[int, int] = {}
 
     @property
     def subnet(self) -> AnyNetwork:
@@ -208,15 +210,16 @@ class SubnetPool:
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
         position = int.from_bytes(digest, "big") % max(size, 1)
         visited = list[int]()
-        while len(self._next_try) < size:
-            if position not in self._next_try:
+        while len(self._skip_to) < size:
+            if position not in self._skip_to:
                 text = self._text(self._free[position])
                 if strip_prefix_length(text) not in used:
-                    self._next_try.update(dict.fromkeys(visited, position))
+                    # Let later searches jump over the whole run of used addresses.
+                    self._skip_to.update(dict.fromkeys(visited, position))
                     return text
-                self._next_try[position] = (position + 1) % size
+                self._skip_to[position] = (position + 1) % size
             visited.append(position)
-            position = self._next_try[position]
+            position = self._skip_to[position]
         if self._has_range:
             raise Conflict(
                 f"no address is left in the address range of network '{self._name}'",
@@ -229,7 +232,7 @@ class SubnetPool:
 
     def forget_used(self) -> None:
         """Forget which IP addresses were in use, so that `free()` considers all addresses again."""
-        self._next_try.clear()
+        self._skip_to.clear()
 
     @property
     def _uses_slaac(self) -> bool:

@@ -86,6 +86,7 @@ class AddressSequence:
         self._spans = spans
         self._skipped = skipped
         sizes = (span.last - span.first + 1 - len(self._skipped_in(span)) for span in spans)
+        # The position in the sequence at which each range begins, followed by the total size.
         self._starts = list(accumulate(sizes, initial=0))
         self.size = self._starts[-1]
 
@@ -98,12 +99,14 @@ class AddressSequence:
         return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))
 
     def __getitem__(self, position: int) -> int:
-        number = bisect_right(self._starts, position) - 1
-        span = self._spans[number]
-        offset = position - self._starts[number]
+        span_index = bisect_right(self._starts, position) - 1
+        span = self._spans[span_index]
+        offset = position - self._starts[span_index]
         indexes = self._skipped_in(span)
 
         def count_free_below(index: int) -> int:
             return self._skipped[index] - span.first - (index - indexes.start)
 
-        return span.first + offset + bisect_right(indexes, offset, key=count_free_below)
+        # Each skipped address before the wanted one moves the result up by one.
+        skipped_count = bisect_right(indexes, offset, key=count_free_below)
+        return span.first + offset + skipped_count

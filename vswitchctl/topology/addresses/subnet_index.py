@@ -13,6 +13,7 @@ class SubnetIndex:
 
     def __init__(self, subnets: Iterable[IPv4Network | IPv6Network]) -> None:
         self.subnets = tuple(subnets)
+        # Maps (IP version, host mask) to a table from network address to position in `subnets`.
         self._positions: dict[tuple[int, int], dict[int, int]] = {}
         for position, subnet in enumerate(self.subnets):
             table = self._positions.setdefault((subnet.version, int(subnet.hostmask)), {})
@@ -21,7 +22,8 @@ class SubnetIndex:
     def positions(self, version: int, first: int, last: int) -> Iterator[int]:
         """Yield the list position of each subnet that contains all addresses from `first` to `last`."""
         for (table_version, host_mask), table in self._positions.items():
-            if table_version == version and last <= first | host_mask:
+            last_in_subnet = first | host_mask
+            if table_version == version and last <= last_in_subnet:
                 position = table.get(first & ~host_mask)
                 if position is not None:
                     yield position

@@ -137,10 +137,11 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
     """
     ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
-        number, host_bits = as_numbers(text) or (0, 0)
+        # An address that `as_numbers` cannot convert gets an empty host mask, which fails the test below.
+        number, host_mask = as_numbers(text) or (0, 0)
         version = 6 if ":" in text else 4
-        subnet = (version, number & ~host_bits, host_bits)
-        if subnet not in ordinary_subnets or not 0 < (number & host_bits) < host_bits:
+        subnet = (version, number & ~host_mask, host_mask)
+        if subnet not in ordinary_subnets or not 0 < (number & host_mask) < host_mask:
             return False
     return True
 
@@ -253,30 +254,30 @@ def _check_host_address(address: AnyInterface, subnet: AnyNetwork, path: Path) -
 
 
 def _check_address_in_subnet(
-    subject: Subject, placed: PlacedInterface, address: AnyInterface, path: Path, around: AnyNetwork | None
+    subject: Subject, placed: PlacedInterface, address: AnyInterface, path: Path, subnet: AnyNetwork | None
 ) -> Iterator[Issue]:
     """Report an IP address that is outside its network's subnets or has the wrong prefix length.
 
-    `around` is the subnet that contains the address, or None. Do not call this function for a link-local
+    `subnet` is the subnet that contains the address, or None. Do not call this function for a link-local
     address or for a network without subnets.
     """
-    if around is None:
+    if subnet is None:
         listed = list_some(_subnets(subject, placed).subnets)
         message = f"address {address.ip} is outside the subnets of network '{placed.interface.network}'"
         yield Issue(path, message, f"choose an address in one of these subnets: {listed}")
         return
     length = address.network.prefixlen
-    if length == around.prefixlen:
+    if length == subnet.prefixlen:
         return
     if length != address.max_prefixlen:
-        message = f"prefix length /{length} differs from the prefix length of subnet {around}"
-        yield Issue(path, message, f"write {address.ip}/{around.prefixlen}", "warning")
-    elif _is_cut_off(subject, placed, around):
+        message = f"prefix length /{length} differs from the prefix length of subnet {subnet}"
+        yield Issue(path, message, f"write {address.ip}/{subnet.prefixlen}", "warning")
+    elif _is_cut_off(subject, placed, subnet):
         message = (
             f"the namespace cannot reach its neighbors. Address {address} has a /32 or /128 prefix, so the "
-            f"namespace needs a gateway to send packets. Subnet {around} has no gateway"
+            f"namespace needs a gateway to send packets. Subnet {subnet} has no gateway"
         )
-        yield Issue(path, message, f"write {address.ip}/{around.prefixlen}", "warning")
+        yield Issue(path, message, f"write {address.ip}/{subnet.prefixlen}", "warning")
 
 
 def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -> bool:
@@ -361,8 +362,8 @@ def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str
             )
 
 
-def _suggest_next_hop(own: list[AnyInterface], version: int) -> str:
-    subnets = [address.network for address in own if address.version == version]
+def _suggest_next_hop(addresses: list[AnyInterface], version: int) -> str:
+    subnets = [address.network for address in addresses if address.version == version]
     return (
         f"choose a next hop in one of these subnets: {list_some(subnets)}"
         if subnets

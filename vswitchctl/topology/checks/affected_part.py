@@ -61,6 +61,8 @@ class EndpointIndex:
             else:
                 infrastructure[name] = node
         links = defaultdict[str, list[Link]](list)
+        # For each link, the node that it connects to the infrastructure. Links that belong to no VM or
+        # namespace are collected in `links[""]`.
         self.link_owners: list[str] = []
         for link in topology.links:
             first, second = link.ends
@@ -96,6 +98,7 @@ class EndpointIndex:
                 # Store the newer of the equal objects, because the next topology version probably reuses it.
                 endpoint = endpoint._replace(node=node, links=links[name])
             self.endpoints[name] = endpoint
+        # One endpoint for each pair (network, bridge) that has endpoints.
         self.representatives: Mapping[tuple[str, str], str] = {
             pair: name for name, endpoint in self.endpoints.items() for pair in endpoint.attachments
         }
@@ -174,6 +177,7 @@ def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, link
 
 
 def _has_only_ordinary_keys(entity: BaseModel) -> bool:
+    """Return whether every key outside ORDINARY_KEYS has its default value."""
     return _other_defaults(type(entity)).items() <= vars(entity).items()
 
 

@@ -1,4 +1,7 @@
-"""Check that assertions name existing objects. `diagnostics/verification/assertions/` decides them."""
+"""Check that assertions name existing objects.
+
+Whether an assertion holds is decided in `diagnostics/verification/assertions/`.
+"""
 
 from __future__ import annotations
 

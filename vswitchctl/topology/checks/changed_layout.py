@@ -14,12 +14,23 @@ from vswitchctl.topology.checks.affected_part import EndpointIndex, find_affecte
 from vswitchctl.topology.checks.feature_hooks import Check
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.object_reuse import shares_layout
 
 
 class _ValidLayout(NamedTuple):
     endpoints: EndpointIndex
     warnings: tuple[Issue, ...]
+
+
+def _needs_whole_topology(path: Path) -> bool:
+    """Return whether a warning is about a link, or about a whole entry other than a node, such as a network.
+
+    Omitting endpoints would change the link indexes and the endpoint lists in these warnings.
+    """
+    section = path[0] if path else None
+    is_whole_entry = len(path) <= 2
+    return section == "links" or (section != "nodes" and is_whole_entry)
 
 
 class ChangedLayoutCheck:
@@ -35,14 +46,14 @@ class ChangedLayoutCheck:
 
     def accept(self, topology: Topology) -> None:
         """Record that a complete check of the topology has found no errors and no warnings."""
-        self._last = _ValidLayout(EndpointIndex(topology, self._last and self._last.endpoints), ())
+        self._last = _ValidLayout(EndpointIndex(topology, self._last.endpoints if self._last else None), ())
 
     def __call__(self, subject: Subject) -> Iterator[Issue]:
         last = self._last
         if last is not None and shares_layout(subject.topology, last.endpoints.topology):
             yield from last.warnings
             return
-        endpoints = EndpointIndex(subject.topology, last and last.endpoints)
+        endpoints = EndpointIndex(subject.topology, last.endpoints if last else None)
         if last is not None and self._has_same_issues(last, endpoints):
             self._last = last._replace(endpoints=endpoints)
             yield from last.warnings
@@ -61,9 +72,7 @@ class ChangedLayoutCheck:
         if is_unchanged and list(before.nodes) == list(after.nodes) and before.links == after.links:
             return True
         paths = [issue.path for issue in last.warnings]
-        # Warnings about networks and links need the whole topology. Omitting endpoints would change the
-        # endpoint lists and the link indexes in these warnings.
-        if any(path[:1] == ("links",) or (path[:1] != ("nodes",) and len(path) <= 2) for path in paths):
+        if any(map(_needs_whole_topology, paths)):
             return False
         warned_nodes = {str(path[1]) for path in paths if path[0] == "nodes"}
         part = find_affected_part(last.endpoints, new, warned_nodes)

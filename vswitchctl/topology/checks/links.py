@@ -28,6 +28,9 @@ from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.similar_names import list_some
 
+MAX_LISTED_PARTS = 4
+"""The warning about a split network lists at most this many of its parts."""
+
 
 def check_ends_exist(subject: Subject) -> Iterator[Issue]:
     for number, link in enumerate(subject.topology.links):
@@ -298,8 +301,10 @@ def check_networks_connected(subject: Subject) -> Iterator[Issue]:
         external = external_bridges(subject.topology.nodes, name) if has_external else []
         yield from _check_external_loops(subject, name, [part.intersection(external) for part in parts])
         if len(parts) > 1 and any(part.isdisjoint(external) for part in parts):
-            listed = " | ".join(list_some(sorted(part)) for part in parts[:4])
-            listed += f" | and {len(parts) - 4:,} more" if len(parts) > 4 else ""
+            listed = " | ".join(list_some(sorted(part)) for part in parts[:MAX_LISTED_PARTS])
+            listed += (
+                f" | and {len(parts) - MAX_LISTED_PARTS:,} more" if len(parts) > MAX_LISTED_PARTS else ""
+            )
             message = (
                 f"network '{name}' is split into {len(parts)} parts that have no path between them: {listed}"
             )
@@ -314,11 +319,11 @@ def _check_joining_bridges(subject: Subject, network: str, external: list[str]) 
     joining = subject.joining_bridges.of(network)
     if not joining:
         return
-    part = subject.partitions.part_of(network)
+    part_of = subject.partitions.part_of(network)
     switches = [*subject.wires.attached.get(network, {}).values(), *external, *joining]
-    first = next(switch for switch in switches if part(switch) is not None)
-    reached = {part(switch) for switch in (first, *external)}
-    cut_off = [bridge for bridge in joining if part(bridge) not in reached]
+    first = next(switch for switch in switches if part_of(switch) is not None)
+    reached = {part_of(switch) for switch in (first, *external)}
+    cut_off = [bridge for bridge in joining if part_of(bridge) not in reached]
     if cut_off:
         message = (
             f"VMs can join network '{network}' on bridges that have no path to bridge '{first}' in that "

@@ -172,6 +172,7 @@ def _check_expected_endpoint(subject: Subject, end: str, path: Path) -> Iterator
 def _check_group_connected(subject: Subject, group: tuple[str, ...], path: Path) -> Iterator[Issue]:
     """Check that endpoints which are expected to reach each other share a network or a router."""
     routers = subject.routers
+    # One endpoint for each network. All networks of one router count as a single network.
     networks: dict[str, str] = {}
     for end in group:
         interface = subject.topology.interface(end)

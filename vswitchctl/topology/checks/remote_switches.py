@@ -17,7 +17,7 @@ from vswitchctl.topology.loading.marked_data import Path
 
 def check_connections(subject: Subject) -> Iterator[Issue]:
     """Check that each remote bridge has a unique OpenFlow address and uses encrypted connections."""
-    sessions: dict[str, str] = {}
+    bridges_by_openflow_address: dict[str, str] = {}
     for name, node in _find_remote_bridges(subject):
         path: Path = ("nodes", name)
         if node.openflow is None:
@@ -39,7 +39,7 @@ def check_connections(subject: Subject) -> Iterator[Issue]:
                     "accept an unencrypted connection"
                 )
                 yield Issue((*path, key), message, remedy)
-        first_name = sessions.setdefault(node.openflow, name)
+        first_name = bridges_by_openflow_address.setdefault(node.openflow, name)
         if first_name != name:
             message = (
                 f"OpenFlow address {node.openflow} is already used by bridge '{first_name}', and each bridge "

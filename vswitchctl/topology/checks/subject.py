@@ -107,7 +107,7 @@ class PlacedInterface(NamedTuple):
 
     @property
     def severity(self) -> Severity:
-        """Return the severity of a mistake that release 0.8.0 refused only on a declared interface."""
+        """Return the severity of a mistake: a warning in a port group, where release 0.8.0 accepted it."""
         return "warning" if self.is_group else "error"
 
 
@@ -146,7 +146,7 @@ class Subject:
     topology: Topology
     broken: frozenset[str] = frozenset()
     changed_policy: frozenset[tuple[str, str]] | None = None
-    _guesses: int = field(default=0, init=False)
+    _suggestion_count: int = field(default=0, init=False)
 
     def is_broken(self, section: str, name: str) -> bool:
         return entity_id(section, name) in self.broken or f"{section}/*" in self.broken
@@ -156,19 +156,20 @@ class Subject:
         return any(split_entity(entity).section == section for entity in self.broken)
 
     def suggestion(self, name: str, known: Collection[str], introduction: str) -> str:
-        self._guesses += 1
-        return suggest_name(name, known, introduction) if self._guesses <= MAX_SUGGESTIONS else ""
+        self._suggestion_count += 1
+        return suggest_name(name, known, introduction) if self._suggestion_count <= MAX_SUGGESTIONS else ""
 
     def unknown(self, section: str, name: str, path: Path) -> Iterator[Issue]:
         """Yield an error if `name` is not declared in the given section of the topology."""
         declared_names: Collection[str] = getattr(self.topology, section)
         if name in declared_names or self.is_broken(section, name):
             return
+        singular = section[:-1]
         remedy = (
             self.suggestion(name, declared_names, f"the {section} are")
-            or f"declare the missing {section[:-1]} in the '{section}' section of the topology file"
+            or f"declare the missing {singular} in the '{section}' section of the topology file"
         )
-        yield Issue(path, f"unknown {section[:-1]} {shown(name)}", remedy)
+        yield Issue(path, f"unknown {singular} {shown(name)}", remedy)
 
     def network(self, name: str) -> Network | None:
         return self.topology.networks.get(name)

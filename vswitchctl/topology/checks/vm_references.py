@@ -35,7 +35,8 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
     """Check that a `NETWORK/DOMAIN` reference has a valid domain name and a network that VMs can join."""
     text = f"{name.network}/{name.domain_name}"
     domain = name.domain_name
-    if re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text) and not subject.network(name.network):
+    looks_like_subnet = re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text)
+    if looks_like_subnet and not subject.network(name.network):
         remedy = (
             "in a group, write the subnet under the key 'addresses'. In an ACL rule, use the key 'cidr'. "
             "If you meant an endpoint, write a name such as 'web1:eth0', or NETWORK/DOMAIN for a VM"

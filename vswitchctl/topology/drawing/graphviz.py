@@ -176,8 +176,8 @@ def _node_label(drawing: Drawing, name: str, node: Node) -> str:
     elif isinstance(node, LinuxBridge):
         lines.append(_in_small_font(f"Linux bridge, {node.network}"))
     elif isinstance(node, Uplink):
-        way = "through the host" if node.through_host else " + ".join(node.interfaces)
-        lines.append(_in_small_font(f"uplink {way}"))
+        connection = "through the host" if node.through_host else " + ".join(node.interfaces)
+        lines.append(_in_small_font(f"uplink {connection}"))
         lines += [_in_small_font(f"{network}: VLAN {vlan}") for network, vlan in node.trunk.items()]
         lines += [_in_small_font(node.network)] if node.network else []
     elif isinstance(node, EndpointNode):
@@ -198,7 +198,7 @@ def _in_small_font(text: str) -> str:
 
     Return '' for an empty text, because Graphviz rejects empty elements.
     """
-    return text and f'<FONT POINT-SIZE="9" COLOR="{_INK}">{escape(text)}</FONT>'
+    return f'<FONT POINT-SIZE="9" COLOR="{_INK}">{escape(text)}</FONT>' if text else ""
 
 
 def _format_status(status: str) -> str:

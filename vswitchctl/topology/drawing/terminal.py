@@ -119,6 +119,7 @@ def _format_endpoint(drawing: Drawing, attached: Attached) -> Text:
         Section.LINKS.id(link_name(attached.link)),
     )
     statuses = {drawing.of(entity) for entity in entities}
+    # If no status is in WORST_FIRST, `max` prefers any other status to the empty one.
     worst = next((status for status in WORST_FIRST if status in statuses), max(statuses))
     return text.append_text(_format_status(worst))
 

@@ -39,7 +39,9 @@ class CurrentText(NamedTuple):
 
 
 def current_text(text: str, file: str, stored: Topology) -> CurrentText:
-    """Splice into a text all that the stored topology has gained or lost since, except standalone nodes.
+    """Edit the text of a file so that it describes the stored topology, which may have changed since.
+
+    Standalone nodes, which were added without the file, are not written into it.
 
     Raises CannotSplice unless applying the result would leave the stored topology as it is.
     """
@@ -136,7 +138,11 @@ def _long_form(topology: Topology, written: Data) -> Data:
 
 
 def _leave_tenant_implied(written: Data, old: Data, new: Data) -> None:
-    """Keep the key `tenant` out of the file while there is one tenant, and have it written otherwise."""
+    """Edit `old` and `new` so that the file names tenants only if it no longer has its single tenant.
+
+    Only differences between `old` and `new` are written. A key that is removed from both therefore stays out
+    of the file, and a key that is removed only from `old` is written.
+    """
     if len(old.get("tenants", ())) != 1:
         return
     is_same_tenant = old["tenants"].keys() == new.get("tenants", {}).keys()

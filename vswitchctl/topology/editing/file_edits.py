@@ -31,6 +31,7 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
             text = splice(text, data)
             has_moved = True
         try:
+            # The result is not needed, because this call only checks the depth of the value.
             mark(edit.value, Place(""), len(edit.path))
         except ValueError:
             raise _refusal(edit, f"the value is nested more than {MAX_DEPTH} levels deep") from None
@@ -44,6 +45,7 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
                         "change the node with 'vswitchctl node set', or add it to the file",
                     )
             case ("acls", name, *_) if name == HOST_PORT_ACL and name not in (data.get("acls") or ()):
+                # A short form implies this ACL. Write it out, so that the edit has something to change.
                 implied = plain(meaning_of(original)).get("acls", {}).get(name)
                 if implied:
                     data = {**data, "acls": {**(data.get("acls") or {}), name: implied}}
@@ -52,7 +54,10 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
 
 
 def _without_implied_tenant(edit: FileEdit, data: dict[str, Any]) -> FileEdit:
-    """Keep a file without tenants valid, in which either no object or every object must name its tenant."""
+    """Remove the implied tenant from a new object if the file declares no tenants.
+
+    In such a file, either no object or every object must name its tenant.
+    """
     match edit.path, edit.value:
         case ("networks" | "nodes" | "routers", _), {"tenant": tenant, **rest}:
             if not data.get("tenants") and tenant == data.get("name"):
@@ -118,7 +123,8 @@ def _new_value(value: Any, edit: FileEdit) -> Any:
 def _spelled_like(written: Any, value: Any) -> Any:
     """Return a new value with the order of keys and the short forms of the value that it replaces."""
     if isinstance(written, dict) and isinstance(value, dict):
-        return {key: _spelled_like(written.get(key), value[key]) for key in written | value if key in value}
+        ordered_keys = [key for key in written | value if key in value]
+        return {key: _spelled_like(written.get(key), value[key]) for key in ordered_keys}
     if isinstance(written, list) and isinstance(value, list):
         origins = find_origins(written, value)
         return [

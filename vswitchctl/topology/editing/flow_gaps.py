@@ -36,9 +36,11 @@ def join_entries(
     starts = [*(entry.start for entry in node.entries), node.end - 1]
     ends = [node.inside, *(entry.end for entry in node.entries)]
     gaps = [_read_gap(text[end:start]) for end, start in zip(ends, starts, strict=True)]
+    # The second entry shows the layout best, because the first may share a line with the bracket.
     sample = starts[min(1, count - 1)]
     is_multiline = count and layout.starts_line(sample)
     usual_lead = "\n" + " " * layout.column(sample) if is_multiline else " "
+    # Each entry owns the remark after it and the lead before it. Both are removed here once written.
     remarks = {index: gap.remark for index, gap in enumerate(gaps[1:])}
     leads = {index: gap.lead for index, gap in enumerate(gaps) if index}
     parts = [text[node.start : node.inside]]
@@ -49,14 +51,15 @@ def join_entries(
         return "".join(parts) + closing_bracket, comments
     parts.append(gaps[0].text)
     # The closing bracket counts as one more entry.
-    for (index, entry), (following, _) in pairwise([*entries, (count, "")]):
-        if index is not None and following == index + 1:
+    for (index, entry), (next_index, _) in pairwise([*entries, (count, "")]):
+        if index is not None and next_index == index + 1:
+            # These two entries were neighbours before, so the text between them stays.
             del remarks[index], leads[index + 1]
             parts += (entry, gaps[index + 1].text)
             continue
-        lead = usual_lead if following is None else leads.pop(following, usual_lead)
+        lead = usual_lead if next_index is None else leads.pop(next_index, usual_lead)
         remark = remarks.pop(index) if index is not None and lead.startswith("\n") else ""
-        comma = "," if following != count or gaps[-1].has_comma else ""
+        comma = "," if next_index != count or gaps[-1].has_comma else ""
         parts += (entry, comma, remark, lead)
     unused_gaps = [*remarks.values(), *leads.values()]
     return "".join(parts) + closing_bracket, COMMENT.findall("\n".join(unused_gaps))

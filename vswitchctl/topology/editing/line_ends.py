@@ -20,15 +20,16 @@ def with_newlines(raw: str) -> str:
 def with_line_ends_of(raw: str, text: str) -> str:
     """Undo `with_newlines` for an edited text. A new line gets the most common line end of `raw`."""
     parts = _LINE_END.split(raw.removeprefix(BYTE_ORDER_MARK))
+    # The pattern captures the line ends, so lines and line ends alternate.
     old_lines = parts[::2]
     old_ends = parts[1::2]
     counts = Counter(old_ends)
-    usual = max(counts, key=counts.__getitem__, default="\n")
-    known = defaultdict[str, deque[str]](deque)
+    usual_end = max(counts, key=counts.__getitem__, default="\n")
+    ends_by_line = defaultdict[str, deque[str]](deque)
     for line, end in zip(old_lines, old_ends, strict=False):
-        known[line].append(end)
+        ends_by_line[line].append(end)
     lines = text.removesuffix("\n").split("\n")
-    ends = [known[line].popleft() if known[line] else usual for line in lines]
+    ends = [ends_by_line[line].popleft() if ends_by_line[line] else usual_end for line in lines]
     if old_lines[-1]:  # The last line of the file has no line end.
         ends[-1] = ""
     mark = BYTE_ORDER_MARK if raw.startswith(BYTE_ORDER_MARK) else ""

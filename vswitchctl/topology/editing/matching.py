@@ -41,9 +41,11 @@ def find_origins(old: Sequence[Any], new: Sequence[Any]) -> list[int | None]:
         differences.append((before, after))
         for index in before:
             unmatched[old_prints[index]].append(index)
+    # An item that disappeared in one place and appeared unchanged in another has moved.
     for position, text in enumerate(new_prints):
         if origins[position] is None and unmatched[text]:
             origins[position] = unmatched[text].popleft()
+    # Pair the remaining items of each differing block. They have changed in their place.
     taken = set(origins)
     for before, after in differences:
         gone = [index for index in before if index not in taken]
@@ -62,7 +64,7 @@ def _most_similar(indexes: list[int], items: Sequence[Any], others: list[Any]) -
     traits = {index: _traits(items[index]) for index in indexes}
     chosen = []
     for other in map(_traits, others):
-        shared = {index: len(own & other) for index, own in traits.items()}
+        shared = {index: len(item_traits & other) for index, item_traits in traits.items()}
         chosen.append(max(shared, key=shared.__getitem__))
         del traits[chosen[-1]]
     return chosen

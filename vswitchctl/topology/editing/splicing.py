@@ -78,9 +78,9 @@ class _Splicer:
         elif not wanted or not isinstance(wanted, type(node.value)):
             text = None
         elif node.kind == "block":
-            text = self._block(node, self._plan(node, wanted))
+            text = self._write_block(node, self._plan(node, wanted))
         else:
-            text = self._flow(node, self._plan(node, wanted))
+            text = self._write_flow(node, self._plan(node, wanted))
         if text is not None and node.anchor:
             self._anchors[node.anchor] = wanted
         return text
@@ -116,14 +116,16 @@ class _Splicer:
         mappings = [self._merged_value(entry.node) for entry in node.entries]
         return None if None in mappings else mappings
 
-    def _flow(self, node: Node, plan: list[_Wanted]) -> str:
+    def _write_flow(self, node: Node, plan: list[_Wanted]) -> str:
         entries: list[tuple[int | None, str]] = []
         for origin, key, value in plan:
             if origin is None:
-                entries.append((None, flow_text(value) if key is None else flow_text({key: value})[1:-1]))
+                # The slice strips the braces from '{key: value}'.
+                new_text = flow_text(value) if key is None else flow_text({key: value})[1:-1]
+                entries.append((None, new_text))
             else:
                 entry = node.entries[origin]
-                entries.append((origin, self._kept(entry, value) or self._replaced(entry, value)))
+                entries.append((origin, self._adapt_entry(entry, value) or self._replace_entry(entry, value)))
         kept = {origin for origin, _ in entries}
         for index, entry in enumerate(node.entries):
             if index not in kept:
@@ -132,7 +134,7 @@ class _Splicer:
         self._displaced += comments
         return text
 
-    def _kept(self, entry: Entry, value: Any) -> str | None:
+    def _adapt_entry(self, entry: Entry, value: Any) -> str | None:
         """Return the text of an entry with a new value, or None if its node must be replaced."""
         node = entry.node
         text = self._adapt(node, value)
@@ -140,7 +142,7 @@ class _Splicer:
             return None
         return self._text[entry.start : node.start] + text + self._text[node.end : entry.end]
 
-    def _replaced(self, entry: Entry, value: Any) -> str:
+    def _replace_entry(self, entry: Entry, value: Any) -> str:
         """Return the text of an entry whose new value is written behind its key or its dash."""
         node = entry.node
         text = self._text
@@ -151,7 +153,7 @@ class _Splicer:
         is_quoted = isinstance(value, str) and text.startswith('"', node.start)
         return label + (json_text(value) if is_quoted else flow_text(value)) + text[node.end : entry.end]
 
-    def _block(self, node: Node, plan: list[_Wanted]) -> str:
+    def _write_block(self, node: Node, plan: list[_Wanted]) -> str:
         """Return the lines of a block collection. Empty lines and separate comments stay where they are."""
         entries = node.entries
         indent = " " * self._layout.column(entries[0].start)
@@ -165,34 +167,34 @@ class _Splicer:
             if wanted.origin is not None and wanted.origin in staying:
                 leader = wanted.origin
             runs[leader].append(wanted)
-        lines = [self._block_entry(node, wanted, entries[0], indent) for wanted in runs[-1]]
+        lines = [self._write_block_entry(node, wanted, entries[0], indent) for wanted in runs[-1]]
         for index, entry in enumerate(entries):
             gap = self._text[entries[index - 1].end + 1 : entry.head] if index else ""
-            left = [] if index in kept else self._layout.comments(entry.head, entry.end)
+            orphaned_comments = [] if index in kept else self._layout.comments(entry.head, entry.end)
             is_last_of_group = index + 1 == len(entries) or entries[index + 1].head > entry.end + 1
-            if index in staying or left or gap.strip() or not is_last_of_group:
+            if index in staying or orphaned_comments or gap.strip() or not is_last_of_group:
                 lines.append(gap)
-            lines += (f"{indent}{comment}\n" for comment in left)
-            lines += (self._block_entry(node, wanted, entry, indent) for wanted in runs[index])
+            lines += (f"{indent}{comment}\n" for comment in orphaned_comments)
+            lines += (self._write_block_entry(node, wanted, entry, indent) for wanted in runs[index])
         text = "".join(lines).removesuffix("\n")
         return text.removeprefix(indent) if self._layout.column(node.start) else text
 
-    def _block_entry(self, parent: Node, wanted: _Wanted, neighbour: Entry, indent: str) -> str:
+    def _write_block_entry(self, parent: Node, wanted: _Wanted, neighbour: Entry, indent: str) -> str:
         """Return the whole lines of one entry of a block collection, with the comments above it."""
         origin, key, value = wanted
         if origin is None:
             return "".join(f"{indent}{line}\n" for line in self._new_lines(parent, wanted, neighbour.node))
         entry = parent.entries[origin]
-        outer = self._displaced
+        enclosing_comments = self._displaced
         self._displaced = []
-        body = self._kept(entry, value)
+        body = self._adapt_entry(entry, value)
         if body is None and key is not None and (has_records(value) or self._is_section(parent, value)):
             self._displaced += self._layout.comments(entry.start, entry.node.end)
             first, *rest = self._new_lines(parent, wanted, entry.node)
             body = f"\n{indent}".join((first + self._text[entry.node.end : entry.end], *rest))
-        body = body or self._replaced(entry, value)
+        body = body or self._replace_entry(entry, value)
         comments = self._displaced
-        self._displaced = outer
+        self._displaced = enclosing_comments
         head = self._text[entry.head : entry.start - len(indent)] if entry.head < entry.start else ""
         return head + "".join(f"{indent}{line}\n" for line in (*comments, body))
 
@@ -201,7 +203,9 @@ class _Splicer:
 
     def _new_lines(self, parent: Node, wanted: _Wanted, neighbour: Node) -> list[str]:
         if self._is_section(parent, wanted.value):
-            return self._style.lines(wanted.key, wanted.value, Node("block", {}, 0, 0))
+            # A top-level section is always written as a block, so pretend that its neighbour is one.
+            empty_block = Node(kind="block", value={}, start=0, end=0)
+            return self._style.lines(wanted.key, wanted.value, empty_block)
         is_alike = isinstance(wanted.value, type(neighbour.value))
         return self._style.lines(wanted.key, wanted.value, neighbour if is_alike else None)
 

@@ -75,19 +75,21 @@ def _identities(links: list[Data]) -> list[tuple[str, int]]:
 def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> tuple[Data, list[Data]]:
     """Return the node with `bridge` keys for its links, and the links that need an entry under `links`."""
     interfaces = dict(node.get("interfaces") or {})
-    has_own_keys = any(KEY in interface for interface in interfaces.values())
-    if not (prefers_keys or has_own_keys or KEY in node):
+    has_interface_keys = any(KEY in interface for interface in interfaces.values())
+    if not (prefers_keys or has_interface_keys or KEY in node):
         return node, links
     bridges = dict[str, str]()
     long_links = []
     for link in links:
         name = split_end(_interface_end(link)).interface
-        if link.keys() == {"ends"} and ":" in link["ends"][0] and name in interfaces:
+        # A `bridge` key stands for a link without settings that names the interface first.
+        fits_bridge_key = link.keys() == {"ends"} and ":" in link["ends"][0]
+        if fits_bridge_key and name in interfaces:
             bridges[name] = link["ends"][1]
         else:
             long_links.append(link)
     node = dict(node)
-    if not has_own_keys and len(set(bridges.values())) == 1:
+    if not has_interface_keys and len(set(bridges.values())) == 1:
         node[KEY] = next(iter(bridges.values()))
         return node, long_links
     if not bridges:

@@ -16,12 +16,15 @@ def carry_over(written: Any, old: Any, new: Any, path: Path = ()) -> Any:
     """Return a copy of `written` that has the changes from `old` to `new`."""
     if fingerprint(old) == fingerprint(new):
         return written
-    if len(path) == 1 and isinstance(written, dict | None) and isinstance(old or new, dict):
+    is_section = len(path) == 1
+    if is_section and isinstance(written, dict | None) and isinstance(old or new, dict):
         # Short forms add entries to a section, which need not be written as long as they stay the same.
         section = _carry_keys(written or {}, old or {}, new or {}, path)
         return None if not section and new is None else section
     if new is None:
-        return [] if written is None and isinstance(old, list) else None  # Override an implied list.
+        # A list that a short form implies can be removed only by writing an empty list.
+        is_implied_list = written is None and isinstance(old, list)
+        return [] if is_implied_list else None
     if isinstance(written, dict) and isinstance(old, dict) and isinstance(new, dict):
         return _carry_keys(written, old, new, path)
     if written is not None and isinstance(old, list) and isinstance(new, list):

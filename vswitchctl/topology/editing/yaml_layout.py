@@ -115,7 +115,9 @@ class Layout:
         is_block = event.style in ("|", ">")
         self._scan_comments(self._line_end(start) if is_block else start)
         self._scanned = end
-        is_text = bool(event.style) if event.tag is None else event.tag == "!" or event.tag.endswith(":str")
+        is_quoted_or_block = bool(event.style)
+        has_string_tag = event.tag is not None and (event.tag == "!" or event.tag.endswith(":str"))
+        is_text = is_quoted_or_block if event.tag is None else has_string_tag
         value = event.value if is_text else plain_value(event.value)
         # The parser counts the line breaks behind a block scalar as a part of it.
         return Node("scalar", value, start, start + len(self.text[start:end].rstrip()))
@@ -129,9 +131,13 @@ class Layout:
             if is_mapping:
                 key = child.value if isinstance(child, yaml.ScalarEvent) else str(first.value)
                 node = self._read(next(events), events)
-                if node.start == node.end and event.flow_style:  # The parser puts it at the next token.
-                    node.start = node.end = first.end + self.text.startswith(":", first.end)
-                entry = Entry(key, node, first.start, first.end, first.start, node.end)
+                if node.start == node.end and event.flow_style:  # A key without a value.
+                    # The parser places the empty value at the next token. Move it behind its key.
+                    colon_length = 1 if self.text.startswith(":", first.end) else 0
+                    node.start = node.end = first.end + colon_length
+                entry = Entry(
+                    key, node, start=first.start, label_end=first.end, head=first.start, end=node.end
+                )
             else:
                 dash = None if event.flow_style else _DASH.match(self.text, position)
                 label_start = dash.end() - 1 if dash else first.start
@@ -173,6 +179,6 @@ def inherited_keys(mappings: Iterable[dict[str, Any]]) -> dict[str, Any]:
 
 
 def _mapping(entries: list[Entry]) -> dict[str, Any]:
-    own = {str(entry.key): entry.node.value for entry in entries if entry.key != MERGE_KEY}
+    explicit = {str(entry.key): entry.node.value for entry in entries if entry.key != MERGE_KEY}
     merged = (item for entry in entries if entry.key == MERGE_KEY for item in as_list(entry.node.value))
-    return inherited_keys((own, *merged))
+    return inherited_keys((explicit, *merged))

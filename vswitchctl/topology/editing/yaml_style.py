@@ -58,16 +58,18 @@ class BlockStyle:
         is_like_block = like is not None and like.kind == "block"
         if not value or not isinstance(value, dict | list) or not (is_like_block or has_records(value)):
             return [f"{label} {flow_text(value)}"]
-        models = like.entries if like is not None else []
+        neighbour_entries = like.entries if like is not None else []
         nested: list[str] = []
         if isinstance(value, dict):
-            by_key = {entry.key: entry.node for entry in models}
+            by_key = {entry.key: entry.node for entry in neighbour_entries}
             for name, item in value.items():
                 nested += self.lines(name, item, by_key.get(name))
         else:
-            model = models[0].node if models and models[0].key is None else None
+            neighbour_item = (
+                neighbour_entries[0].node if neighbour_entries and neighbour_entries[0].key is None else None
+            )
             for item in value:
-                nested += self.lines(None, item, model)
+                nested += self.lines(None, item, neighbour_item)
         if key is None:
             return [f"- {nested[0]}", *(f"  {line}" for line in nested[1:])]
         indent = self._key_indent if isinstance(value, dict) else self._dash_indent

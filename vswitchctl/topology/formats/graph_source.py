@@ -242,8 +242,9 @@ def _convert_edges(
             continue
         ends = names.get(edge.source, edge.source), names.get(edge.target, edge.target)
         link = _convert_edge(edge, ends, nodes, source, ("links", number), unknown)
-        order = edge.attributes.get(ORDER)
-        ordered.append((_parse_integer(order, len(graph.edges) + number), link))
+        # Edges without the attribute `order` follow the others, in the order of the file.
+        position = _parse_integer(edge.attributes.get(ORDER), otherwise=len(graph.edges) + number)
+        ordered.append((position, link))
     links = MarkedList(graph.attributes.place)
     ordered.sort(key=lambda item: item[0])
     for link in remove_duplicate_links([link for _, link in ordered], source):

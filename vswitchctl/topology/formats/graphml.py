@@ -54,8 +54,9 @@ class _Reader(XmlReader):
         self.open: list[_OpenElement] = []
         self.closed: dict[str, list[MarkedDict]] = {}
         self.graph: AttributedGraph | None = None
+        # The latest <key> as (element type that it applies to, ID), or the latest <data> as ('data', ID).
         self.data_key: tuple[str, str] | None = None
-        self.began = 0
+        self.text_start_line = 0
         self.text: list[str] = []
 
     def start(self, element: str, xml: dict[str, str]) -> None:
@@ -65,9 +66,9 @@ class _Reader(XmlReader):
                 "use '<graphml>' as the root element",
             )
         if element == "key":
-            self._key(xml)
+            self._start_key(xml)
         elif element == "graph":
-            self._graph(xml)
+            self._start_graph(xml)
         elif element in ("node", "edge", "hyperedge") and self.open:
             self.open.append(_OpenElement(element, MarkedDict(self.place), xml))
         elif element == "endpoint" and self.open:
@@ -76,11 +77,11 @@ class _Reader(XmlReader):
             self.text = []
         elif element in ("data", "default"):
             self.text = []
-            self.began = self.place.line
+            self.text_start_line = self.place.line
             if element == "data":
                 self.data_key = ("data", xml.get("key", ""))
 
-    def _key(self, xml: dict[str, str]) -> None:
+    def _start_key(self, xml: dict[str, str]) -> None:
         identifier = xml.get("id", "")
         if "attr.name" in xml:
             self.keys[identifier] = xml["attr.name"]
@@ -88,7 +89,7 @@ class _Reader(XmlReader):
             self.booleans.add(identifier)
         self.data_key = (xml.get("for", "all"), identifier)
 
-    def _graph(self, xml: dict[str, str]) -> None:
+    def _start_graph(self, xml: dict[str, str]) -> None:
         if self.graph is None:
             self.graph = AttributedGraph(MarkedDict(self.place))
             self.open.append(_OpenElement("graph", self.graph.attributes, xml))
@@ -106,7 +107,7 @@ class _Reader(XmlReader):
         if element == "default" and self.data_key is not None:
             self.defaults[self.data_key] = "".join(self.text)
         elif element == "data":
-            self._data()
+            self._end_data()
         elif element in _LABELS and self.open:
             self.open[-1].label = self.open[-1].label or "".join(self.text).strip()
         elif (
@@ -116,7 +117,7 @@ class _Reader(XmlReader):
         ):
             self._close(self.open.pop())
 
-    def _data(self) -> None:
+    def _end_data(self) -> None:
         identifier = self.data_key[1] if self.data_key else ""
         key = self.keys.get(identifier)
         if key is None or not self.open:
@@ -130,11 +131,11 @@ class _Reader(XmlReader):
         text = "".join(self.text)
         # Attach a line number to the attribute value only if its line breaks match the file's.
         # An escaped line break, such as '&#10;', would make error messages point to the wrong line.
-        lines_match = self.began + text.count("\n") == self.place.line
+        lines_match = self.text_start_line + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(
             key,
-            TextWithLine(value, self.began) if lines_match and isinstance(value, str) else value,
+            TextWithLine(value, self.text_start_line) if lines_match and isinstance(value, str) else value,
             self.place,
         )
 
@@ -159,7 +160,7 @@ class _Reader(XmlReader):
         elif part.element == "node" and part.box and not has_kind:
             self.graph.boxes[part.xml.get("id", "")] = attributes
         elif part.element == "node":
-            self._node(self.graph.vertices, part.xml.get("id", ""), attributes)
+            self._add_node(self.graph.vertices, part.xml.get("id", ""), attributes)
 
     def apply_defaults(self) -> bool:
         """Fill in missing attributes with the default values that the GraphML file declares.
@@ -184,7 +185,7 @@ class _Reader(XmlReader):
                 defaults.setdefault(self.keys[identifier], self._value(identifier, text))
         return defaults
 
-    def _node(self, vertices: MarkedDict, identifier: str, attributes: MarkedDict) -> None:
+    def _add_node(self, vertices: MarkedDict, identifier: str, attributes: MarkedDict) -> None:
         place = attributes.place
         if identifier in vertices:
             places = vertices.places[identifier], place

@@ -32,6 +32,7 @@ def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple
     """
     suffix = path.suffix.lower()
     if suffix and suffix not in formats:
+        # A whole topology can also be a Python file, which is loaded without this function.
         *others, last = (*formats, ".py") if formats is FORMATS else formats
         remedy = f"use a file with one of the extensions {', '.join(others)} or {last}"
         if suffix in (".gml", ".gexf"):
@@ -62,7 +63,9 @@ def read_bytes(path: FilePath) -> bytes:
 
 def detect_format(raw: bytes) -> Format:
     """Detect the format of a document from its first bytes."""
+    # Remove the byte order mark, whitespace, and the NUL bytes that UTF-16 adds to ASCII characters.
     start = re.sub(rb"^\xef\xbb\xbf|^\xff\xfe|^\xfe\xff|[\0\s]+", b"", raw[:1000])
     if start.startswith(b"<"):
         return "graphml"
+    # JSON begins with '{' and a quoted key, with '[' and an object or a string, or is empty.
     return "json" if re.match(rb'\{["}]|\[[{"\]]', start) else "yaml"

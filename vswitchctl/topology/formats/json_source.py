@@ -44,10 +44,11 @@ class _Reader:
     def __init__(self, text: str, source: Source) -> None:
         self.text = text
         self.source = source
-        self.at = 0
+        self.position = 0
         self.counted_to = 0
         self.place = Place(source.place.file, 1)
         self.stack: list[tuple[MarkedDict | MarkedList, Path]] = []
+        # The key that is being read in each container of `stack`, or '' if there is none.
         self.keys: list[tuple[str, Place]] = []
         self.values = 0
 
@@ -61,33 +62,34 @@ class _Reader:
         container, path = self.stack[-1]
         if isinstance(container, MarkedList):
             return (*path, len(container))
-        return (*path, self.keys[-1][0]) if self.keys[-1][0] else path
+        key, _ = self.keys[-1]
+        return (*path, key) if key else path
 
     def peek(self) -> str:
         """Skip whitespace, update the line number, and return the next character, or '' at the end."""
-        whitespace = _SPACE.match(self.text, self.at)
-        self.at = whitespace.end() if whitespace else self.at
-        lines = self.text.count("\n", self.counted_to, self.at)
-        self.counted_to = self.at
+        whitespace = _SPACE.match(self.text, self.position)
+        self.position = whitespace.end() if whitespace else self.position
+        lines = self.text.count("\n", self.counted_to, self.position)
+        self.counted_to = self.position
         if lines:
             self.place = Place(self.source.place.file, self.place.line + lines)
-        return self.text[self.at : self.at + 1]
+        return self.text[self.position : self.position + 1]
 
-    def take(self, wanted: str, instead: str) -> None:
+    def take(self, wanted: str, description: str) -> None:
         if self.peek() != wanted:
             raise self.stop(
-                f"invalid JSON: expected {instead} before {self.here()}",
+                f"invalid JSON: expected {description} before {self.here()}",
                 "check the commas and brackets on this line",
             )
-        self.at += 1
+        self.position += 1
 
     def here(self) -> str:
-        rest = self.text[self.at : self.at + 12].split("\n", 1)[0]
+        rest = self.text[self.position : self.position + 12].split("\n", 1)[0]
         return shown(rest) if rest else "the end of the file"
 
     def string(self) -> str:
         try:
-            text, self.at = scanstring(self.text, self.at + 1, True)
+            text, self.position = scanstring(self.text, self.position + 1, True)
         except json.JSONDecodeError as error:
             raise self.stop(
                 f"invalid JSON string: {error.msg}", "end each string with a double quote on the same line"
@@ -97,16 +99,16 @@ class _Reader:
     def scalar(self, first: str) -> Any:
         if first == '"':
             return self.string()
-        number = _NUMBER.match(self.text, self.at)
+        number = _NUMBER.match(self.text, self.position)
         if number:
-            self.at = number.end()
+            self.position = number.end()
             literal = number.group()
             if number.group(1) or number.group(2):
                 return float(literal)
             return int(literal) if len(literal) <= _MAX_INTEGER_DIGITS else literal
-        word = _WORD.match(self.text, self.at)
+        word = _WORD.match(self.text, self.position)
         if word and word.group() in _LITERALS:
-            self.at = word.end()
+            self.position = word.end()
             return _LITERALS[word.group()]
         raise self.stop(
             f"invalid JSON: expected a value before {self.here()}",
@@ -148,15 +150,16 @@ class _Reader:
         container = MarkedDict(self.place) if first == "{" else MarkedList(self.place)
         self.stack.append((container, self.path()))
         self.keys.append(("", self.place))
-        self.at += 1
+        self.position += 1
         return container
 
     def _close(self) -> None:
-        self.at += 1
+        self.position += 1
         self.stack.pop()
         self.keys.pop()
 
     def _read_array_item(self, items: MarkedList) -> bool:
+        """Read the next item. Return True if the array ends here, and no nested container is open."""
         if self.peek() == "]":
             return True
         if items:
@@ -169,6 +172,7 @@ class _Reader:
         return len(self.stack) == depth and self.peek() == "]"
 
     def _read_object_member(self, pairs: MarkedDict) -> bool:
+        """Read the next member. Return True if the object ends here, and no nested container is open."""
         self.keys[-1] = ("", self.place)
         if self.peek() == "}":
             return True

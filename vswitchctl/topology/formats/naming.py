@@ -46,8 +46,10 @@ def as_name(text: str, longest: int = NAME_MAX) -> str:
 
     Return '' if the text has no usable letters or digits.
     """
+    # Cut very long text first. The factor leaves room for the characters that are dropped below.
     decomposed = unicodedata.normalize("NFKD", text[: longest * 8].translate(_TRANSLITERATION))
     ascii_text = decomposed.encode("ascii", "ignore").decode()
+    # Replace invalid characters, and dots that no letter or digit follows, with hyphens.
     hyphenated = re.sub(r"(?:[^A-Za-z0-9_.]|\.(?![A-Za-z0-9]))+", "-", ascii_text)
     return hyphenated.lstrip("-._")[:longest].rstrip("-.")
 

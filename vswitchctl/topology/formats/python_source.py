@@ -65,7 +65,7 @@ def _as_script(path: FilePath) -> Iterator[None]:
     finally:
         sys.argv = arguments
         sys.path = search_path
-        # Forget the file's neighbours, because the next file may have others with the same names.
+        # Unload the modules from the file's directory. The next file may import others of the same name.
         for name in sys.modules.keys() - loaded:
             package = name.partition(".")[0]
             is_neighbour = (directory / f"{package}.py").exists() or (directory / package).is_dir()

@@ -31,6 +31,7 @@ def _restore_spaces(value: str, typed: str) -> str:
     """Restore the Unicode spaces in a YAML value, which were replaced with ASCII spaces for parsing."""
     if not _ODD_SPACE.search(typed):
         return value
+    # Find each character of the value in the typed text, which also has quotes and indentation.
     characters = []
     search_start = 0
     for character in value:

@@ -99,7 +99,9 @@ def _to_plain_digits(text: str) -> str:
 
 
 _NO_KEY: Final = object()
+"""The key of a mapping while the parser waits for the next key."""
 _DROPPED: Final = object()
+"""Stands for an invalid key, whose value is discarded."""
 
 
 @dataclass(slots=True)
@@ -230,7 +232,7 @@ class _Composer:
             self.anchor_depth -= 1
             size_in_bytes = self.anchored_bytes - frame.bytes_before
             self.anchors[frame.anchor] = _Anchored(frame.container, frame.size, frame.height, size_in_bytes)
-        self._value(frame.container, frame.size, frame.height, frame.container.place)
+        self._add_value(frame.container, frame.size, frame.height, frame.container.place)
 
     def _alias(self, event: yaml.AliasEvent) -> None:
         name = event.anchor or ""
@@ -265,7 +267,7 @@ class _Composer:
                 ),
                 "use fewer YAML aliases ('*name'), or shorten the strings that the aliases refer to",
             )
-        self._value(anchored.value, anchored.size, anchored.height, self.place)
+        self._add_value(anchored.value, anchored.size, anchored.height, self.place)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
         self._count_values(1)
@@ -276,10 +278,11 @@ class _Composer:
             size_in_bytes = text_bytes(event.value)
             self.anchored_bytes += size_in_bytes
             if event.anchor:
-                self.anchors[event.anchor] = _Anchored(value, 1, 0, size_in_bytes)
-        self._value(value, 1, 0, self.place)
+                self.anchors[event.anchor] = _Anchored(value, size=1, height=0, text_bytes=size_in_bytes)
+        self._add_value(value, size=1, height=0, place=self.place)
 
     def _key_text(self, event: yaml.ScalarEvent) -> Any:
+        # PyYAML sets `implicit[0]` for a scalar without quotes.
         if event.implicit[0] and event.tag is None and event.value == "<<":
             return event.value
         value = self._resolve(event)
@@ -329,7 +332,7 @@ class _Composer:
         shown_tag = tag.replace(_TAG, "!!")
         self._error(f"the YAML tag {shown(shown_tag)} is not supported", "write the value without a YAML tag")
 
-    def _value(self, value: Any, size: int, height: int, place: Place) -> None:
+    def _add_value(self, value: Any, size: int, height: int, place: Place) -> None:
         if not self.stack:
             self.source.data = value
             return
@@ -340,11 +343,11 @@ class _Composer:
         if isinstance(frame.container, MarkedList):
             frame.container.put(value, place)
         elif frame.key is _NO_KEY:
-            self._key(frame, value, place)
+            self._set_key(frame, value, place)
         else:
-            self._pair(frame, frame.container, value, place)
+            self._add_pair(frame, frame.container, value, place)
 
-    def _key(self, frame: _Frame, value: Any, place: Place) -> None:
+    def _set_key(self, frame: _Frame, value: Any, place: Place) -> None:
         frame.key_place = place
         if isinstance(value, MarkedDict | MarkedList):
             self._error(
@@ -354,7 +357,7 @@ class _Composer:
             value = _DROPPED
         frame.key = value if value is _DROPPED or isinstance(value, str) else str(value)
 
-    def _pair(self, frame: _Frame, container: MarkedDict, value: Any, place: Place) -> None:
+    def _add_pair(self, frame: _Frame, container: MarkedDict, value: Any, place: Place) -> None:
         key = frame.key
         key_place = frame.key_place or place
         if key is _DROPPED:

@@ -57,7 +57,8 @@ def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLin
 
 
 def _build_overlay_links(overlay: str, costs: dict[str, int], failed: FailedLinks) -> Iterator[Trunk]:
-    removed = _choose_members_to_remove([pair for pair in failed if costs.keys() >= set(pair)])
+    failed_in_overlay = [pair for pair in failed if costs.keys() >= set(pair)]
+    removed = _choose_members_to_remove(failed_in_overlay)
     for member, cost in costs.items():
         relays = []
         penalty = 0
@@ -80,6 +81,7 @@ def _choose_members_to_remove(pairs: Collection[tuple[str, str]]) -> set[str]:
     chosen = set[str]()
     while remaining:
         counts = Counter(member for pair in remaining for member in pair)
+        # Choose the bridge with the highest count. The first name wins a tie, so all hosts agree.
         worst = min(counts, key=lambda member: (-counts[member], member))
         chosen.add(worst)
         remaining = {pair for pair in remaining if worst not in pair}

@@ -74,7 +74,7 @@ def find_mtus_after_joining(topology: Topology, bridges: Callable[[str], Iterabl
 def find_tunnel_mtu(topology: Topology) -> int | None:
     """Return the MTU inside the smallest tunnel, or None if the topology has no tunnels."""
     tunnels = _tunnels(topology)
-    return None if tunnels is None else tunnels.left
+    return None if tunnels is None else tunnels.mtu
 
 
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
@@ -95,19 +95,20 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
         mtu = topology.networks[name].mtu if place in uplink_places.get(name, ()) else path_mtus[name]
         return min(mtu, MAX_CHECKED_PACKET_LENGTH)
 
-    def at(place: str) -> Mapping[str, int]:
+    def limits_at(place: str) -> Mapping[str, int]:
         limits = {}
         for router in topology.routers.values():
             names = networks_of(router)
+            # Two are enough to find the largest packet from any network other than a given one.
             largest = nlargest(2, ((largest_packet(name, place), name) for name in names))
             for name in names:
                 needs_tunnel = tunnels is not None and not tunnels.hosts[name] <= {place}
-                mtu = min(path_mtus[name], tunnels.left) if tunnels and needs_tunnel else path_mtus[name]
+                mtu = min(path_mtus[name], tunnels.mtu) if tunnels and needs_tunnel else path_mtus[name]
                 if any(mtu < size for size, source in largest if source != name):
                     limits[name] = mtu
         return limits
 
-    return at
+    return limits_at
 
 
 def _find_uplink_places(topology: Topology) -> Mapping[str, set[str]]:
@@ -172,11 +173,11 @@ def find_mtu_problems(topology: Topology, mtu: Callable[[VifKey], int]) -> Itera
 class _Tunnels(NamedTuple):
     """The data that is needed to reduce the MTU of networks that cross tunnels.
 
-    - `left` is the MTU that remains inside the smallest tunnel.
+    - `mtu` is the MTU that remains inside the smallest tunnel.
     - `hosts` maps each network to the hosts on which the network has an endpoint or an uplink.
     """
 
-    left: int
+    mtu: int
     hosts: Mapping[str, frozenset[str]]
 
 
@@ -221,13 +222,15 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
         for router in nat_routers:
             router_hosts[router].update(tunnels.hosts.get(name, ()))
 
-    def crosses(name: str, mtu: int) -> bool:
+    def crosses_tunnels(name: str, mtu: int) -> bool:
         hosts = tunnels.hosts[name]
         if len(hosts) == 1 and all(mtu > _find_underlay_host(topology, host).mtu for host in hosts):
-            return False
+            return False  # This is the exception for local traffic in the module's docstring.
         return len(router_hosts[routers[name]] if name in routers else hosts) > 1
 
-    return {name: min(mtu, tunnels.left) if crosses(name, mtu) else mtu for name, mtu in declared.items()}
+    return {
+        name: min(mtu, tunnels.mtu) if crosses_tunnels(name, mtu) else mtu for name, mtu in declared.items()
+    }
 
 
 def _find_underlay_host(topology: Topology, place: str) -> Host:

@@ -24,16 +24,16 @@ class Partitions:
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
         self._links = links
-        self._network = dict(links.linux_bridges)
-        self._linux = defaultdict[str, list[str]](list)
-        for name, network in self._network.items():
-            self._linux[network].append(name)
+        self._network_of_bridge = dict(links.linux_bridges)
+        self._linux_bridges = defaultdict[str, list[str]](list)
+        for name, network in self._network_of_bridge.items():
+            self._linux_bridges[network].append(name)
         self._neighbors = defaultdict[str, list[str]](list)
-        backbone = dict.fromkeys(name for name in links.switches if name not in self._network)
+        backbone = dict.fromkeys(name for name in links.switches if name not in self._network_of_bridge)
         edges = [(a, b) for a, b, _ in links.trunks if a in backbone and b in backbone]
         for a, b, _ in links.trunks:
             for end, peer in ((a, b), (b, a)):
-                if end in self._network and end != peer:
+                if end in self._network_of_bridge and end != peer:
                     self._neighbors[end].append(peer)
         self.backbone = _number_partitions(components(edges, backbone))
         self._parts: dict[object, Callable[[str], int | None]] = {}
@@ -45,7 +45,7 @@ class Partitions:
         Two switches get the same number if they can reach each other in the network. A switch that cannot
         carry the network gets None.
         """
-        connections = tuple(self._linux.get(network, ())), tuple(self._links.members(network))
+        connections = tuple(self._linux_bridges.get(network, ())), tuple(self._links.members(network))
         if not any(connections):
             return self.backbone.get
         if connections not in self._parts:
@@ -60,12 +60,15 @@ class Partitions:
             graph.add_node(name)
             graph.add_edges_from((name, neighbor) for neighbor in self._find_neighbors(name))
         parts = _number_partitions(nx.connected_components(graph))
-        backbone = self.backbone  # The result must not refer to `self`, which keeps it.
+        backbone = self.backbone  # `self` caches the result, so using `self` in it would form a cycle.
 
         def part(switch: str) -> int | None:
             number = backbone.get(switch)
             merged_number = parts.get(switch if number is None else number)
-            return number if merged_number is None else -1 - merged_number
+            if merged_number is None:
+                return number
+            # Merged partitions get negative numbers, which cannot collide with those of the backbone.
+            return -1 - merged_number
 
         return part
 
@@ -78,7 +81,7 @@ class Partitions:
         for neighbor in self._neighbors.get(linux, ()):
             if neighbor in self.backbone:
                 yield self.backbone[neighbor]
-            elif self._network[neighbor] == self._network[linux]:
+            elif self._network_of_bridge[neighbor] == self._network_of_bridge[linux]:
                 yield neighbor
 
     def __call__(self, network: str) -> tuple[frozenset[str], ...]:
@@ -93,7 +96,7 @@ class Partitions:
             number = part(switch)
             if number is not None:
                 partitions[number].update((split_end(end).node, switch))
-        for name in self._linux.get(network, ()):
+        for name in self._linux_bridges.get(network, ()):
             partitions[part(name) or 0].add(name)
         return tuple(sorted(map(frozenset, partitions.values()), key=sorted))
 
@@ -102,7 +105,7 @@ class Partitions:
 
         This requires a Linux bridge, or a linked group of them, with at least two links to Open vSwitch.
         """
-        linux = self._linux.get(network, ())
+        linux = self._linux_bridges.get(network, ())
         edges = (
             (name, neighbor) for name in linux for neighbor in self._neighbors[name] if neighbor in linux
         )

@@ -258,17 +258,17 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     floating = frozenset(find_virtual_ip_ranges(topology))
     lans = lans_of(topology, attached)
     return LinkIndex(
-        attached,
-        tuple(switches),
-        switch_links,
-        routers_of(topology),
-        router_entries,
-        floating,
-        lans,
-        failed,
-        dict(entries),
-        frozenset(overlays),
-        tuple(single_networks.items()),
+        attached=attached,
+        switches=tuple(switches),
+        trunks=switch_links,
+        routers=routers_of(topology),
+        entries=router_entries,
+        floating=floating,
+        lans=lans,
+        failed=failed,
+        network_entries=dict(entries),
+        overlays=frozenset(overlays),
+        linux_bridges=tuple(single_networks.items()),
     )
 
 
@@ -312,16 +312,17 @@ def network_shape(links: LinkIndex, network: str, further: Collection[str] = ())
     foreign = {name for name, carried in links.linux_bridges if carried != network}
     destinations = frozenset(links.attached.get(network, {}).values())
     entries = links.entries.get(links.routers.get(network, ""), frozenset())
+    switches = tuple(name for name in links.switches if name not in foreign) if foreign else links.switches
     return NetworkShape(
-        tuple(name for name in links.switches if name not in foreign) if foreign else links.switches,
-        frozenset(name for name, carried in links.linux_bridges if carried == network),
-        links.overlays,
-        links.trunks,
-        links.lan_uplinks(network),
-        links.failed,
-        destinations,
-        destinations.union(further, entries if network in links.floating else ()),
-        entries,
+        switches=switches,
+        linux_bridges=frozenset(name for name, carried in links.linux_bridges if carried == network),
+        overlays=links.overlays,
+        trunks=links.trunks,
+        uplinks=links.lan_uplinks(network),
+        failed=links.failed,
+        destinations=destinations,
+        receiving=destinations.union(further, entries if network in links.floating else ()),
+        entries=entries,
     )
 
 
@@ -360,7 +361,13 @@ def forwarding(
 def compute_paths(shape: NetworkShape) -> Forwarding:
     """Compute the paths between the switches of a network. The result lists no endpoints or uplinks."""
     if _is_one_bridge(shape) and not shape.uplinks:
-        return Forwarding({}, {}, frozenset(), frozenset(), shape.receiving.intersection(shape.switches))
+        return Forwarding(
+            attached={},
+            next_hop={},
+            tree=frozenset(),
+            carried=frozenset(),
+            switches=shape.receiving.intersection(shape.switches),
+        )
     graph = _build_graph(shape)
     entries = shape.entries
     uplinks = _choose_uplinks(shape.uplinks, shape.failed)

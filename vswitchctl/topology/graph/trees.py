@@ -44,6 +44,7 @@ def spanning_forest(graph: nx.Graph) -> nx.Graph:
 
     Links to physical LANs are slightly preferred. Links to Linux bridges are used only as a last resort.
     """
+    # The penalty exceeds every cost, so the links to Linux bridges are considered last.
     penalty = 1 + sum(cost for _, _, cost in graph.edges(data="cost"))
     weighted = graph_type()()
     weighted.add_nodes_from(graph.nodes(data=True))
@@ -78,10 +79,11 @@ def has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
     import networkx as nx
 
     groups = nx.connected_components(tree.subgraph(linux))
-    return any(
-        sum(neighbor not in linux for name in group for neighbor in tree.neighbors(name)) > 1
-        for group in groups
-    )
+
+    def count_links_leaving(group: Iterable[str]) -> int:
+        return sum(neighbor not in linux for name in group for neighbor in tree.neighbors(name))
+
+    return any(count_links_leaving(group) > 1 for group in groups)
 
 
 def unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:

@@ -147,6 +147,7 @@ def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
 
     Return None if the edit is not entirely inside the section `acls` or the section `groups`.
     """
+    # Find the nearest policy section that begins before the edit. `head` is 0 if there is none.
     head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
     header = _SECTION_HEADER.match(text, head) if head else None
     if header is None or header.end() > start:
@@ -154,14 +155,14 @@ def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
     key_pattern = re.compile(rf"^{header['indent']}[^\s#-]", re.MULTILINE)
     next_section = _TOP_LEVEL_KEY.search(text, header.end("head"))
     last = len(text) if next_section is None else next_section.start()
-    first = -1
+    first: int | None = None
     for entry_key in key_pattern.finditer(text, header.end("head"), last):
-        if entry_key.start() >= end and first >= 0:
+        if entry_key.start() >= end and first is not None:
             last = entry_key.start()
             break
         if entry_key.end() <= start:
             first = entry_key.start()
-    return None if first < 0 or end > last else _Span(section, first, last)
+    return None if first is None or end > last else _Span(section, first, last)
 
 
 def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
@@ -221,12 +222,12 @@ def _shift_sources(
     return updated
 
 
-def _common_prefix_and_suffix(some: str, other: str) -> tuple[int, int]:
+def _common_prefix_and_suffix(old: str, new: str) -> tuple[int, int]:
     """Return the lengths of the common prefix and the common suffix of two strings, without overlap."""
-    max_length = min(len(some), len(other))
-    prefix_length = _find_largest(max_length, lambda size: other.startswith(some[:size]))
+    max_length = min(len(old), len(new))
+    prefix_length = _find_largest(max_length, lambda size: new.startswith(old[:size]))
     suffix_length = _find_largest(
-        max_length - prefix_length, lambda size: other.endswith(some[len(some) - size :])
+        max_length - prefix_length, lambda size: new.endswith(old[len(old) - size :])
     )
     return prefix_length, suffix_length
 

@@ -23,6 +23,7 @@ from vswitchctl.topology.loading.marked_data import Path, Place, path_text, plac
 Entry = Mapping[str, Any]
 
 _IF_NOTHING: Final = "If it should match nothing, delete"
+"""The start of the last sentence of several remedies."""
 
 
 def empty_selection_warnings(data: Any, file: Place) -> list[Finding]:
@@ -38,7 +39,8 @@ def request_warnings(data: Any) -> tuple[Finding, ...]:
     """Return the warnings for a topology in a JSON request, in which {} is the spelling of the peer 'any'."""
     warnings = []
     for issue in islice(_document_issues(data), MAX_FINDINGS):
-        is_any = issue.path[-1] in ("from", "to") and reduce(getitem, issue.path, data) == {}
+        is_peer = issue.path[-1] in ("from", "to")
+        is_any = is_peer and reduce(getitem, issue.path, data) == {}
         if not is_any:
             warnings.append(_as_finding(issue, Place("request")))
     return tuple(warnings)

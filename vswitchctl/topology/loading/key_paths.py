@@ -36,6 +36,7 @@ def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
         keys = tuple(declared_keys(model)[name] for model in models if name in declared_keys(model))
         if not keys:
             return Declarations()
+        # Skip the entry name or the list index that follows a collection.
         for container in keys[0].containers:
             if not steps:
                 return Declarations(keys)

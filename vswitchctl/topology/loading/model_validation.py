@@ -87,6 +87,7 @@ def check_shape(data: Any, place: Place) -> Shape:
             topology = Topology.model_validate(remaining_data)
         except ValidationError as error:
             details = error.errors(include_url=False)
+            # Report only the errors of the first pass, whose paths match the file.
             if remaining_data is data:
                 for detail in details[:MAX_FINDINGS]:
                     findings += _convert_error(detail, data, place)
@@ -217,7 +218,8 @@ def _document_path(details: ErrorDetails, data: Any) -> Path:
     """
     path: list[str | int] = []
     for number, step in enumerate(details["loc"]):
-        if step == "[key]" or (number == 2 and details["loc"][0] == "nodes" and isinstance(step, str)):
+        is_node_kind = number == 2 and details["loc"][0] == "nodes" and isinstance(step, str)
+        if step == "[key]" or is_node_kind:
             continue
         is_container = isinstance(data, MarkedList) if isinstance(step, int) else isinstance(data, MarkedDict)
         if not is_container:
@@ -233,7 +235,7 @@ def _document_path(details: ErrorDetails, data: Any) -> Path:
 def _convert_error(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Finding]:
     path = _document_path(details, data)
     if isinstance(details["input"], bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
-        return []
+        return []  # `_find_misplaced_booleans` reports this value.
     message, remedy, inner = explain_validation_error(details)
     if details["type"] == "missing" and details["loc"][-1] == "tenant":
         remedy = _tenant_remedy(data.get("tenants"))
@@ -313,6 +315,7 @@ def _remove_paths(data: Any, gone: set[Path]) -> Any:
 
     Only the containers that change are copied.
     """
+    # Group the paths by their first step. An empty remainder means that the whole child is removed.
     subpaths: dict[str | int, set[Path]] = {}
     for path in gone:
         subpaths.setdefault(path[0], set()).add(path[1:])

@@ -64,7 +64,9 @@ def load_node(
     if shape.topology is None or not isinstance(node, EndpointNode) or shape.findings:
         raise InvalidTopology(sort_findings(shape.findings))
     node_links = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
-    return NodeDocument(node=node, links=node_links if node_links or links is not None else None), str(place)
+    # None keeps the stored links of the node, whereas an empty tuple removes them.
+    declares_links = bool(node_links) or links is not None
+    return NodeDocument(node=node, links=node_links if declares_links else None), str(place)
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:

@@ -45,7 +45,8 @@ class SourceLocator:
             long_form = self._in_long_form(issue.path)
             path = self._expansion.written_path(long_form)
             position = place_of(self._expansion.data, long_form, self._file)
-            if path != long_form and path[2:3] == ("hosts",):
+            comes_from_hosts_list = path != long_form and path[2:3] == ("hosts",)
+            if comes_from_hosts_list:
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
                     # Point to the LAN node, because its generated uplink is not in the user's file.
                     path = (*path[:2], *issue.path[2:])
@@ -74,6 +75,10 @@ class SourceLocator:
         return issue.remedy
 
     def _in_long_form(self, path: Path) -> Path:
+        """Translate a path in the loaded topology to a path in the expanded document.
+
+        A generated VLAN link leads to its interface, and a generated uplink leads to its link.
+        """
         if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
             if path[1] >= len(self._links) and self._topology is not None:
                 return _vlan_interface(self._topology.links[path[1]])

@@ -17,7 +17,7 @@ def controlled_bridges(topology: Topology) -> dict[str, Bridge]:
 
 @derived(*PLACEMENT)
 def controlled_ends(topology: Topology) -> Mapping[str, str]:
-    """Map each interface that is linked to such a bridge to the name of the bridge."""
+    """Map each interface that is linked to a bridge with a controller to the name of the bridge."""
     bridges = controlled_bridges(topology)
     ends = {}
     for link in topology.links if bridges else ():
@@ -28,7 +28,7 @@ def controlled_ends(topology: Topology) -> Mapping[str, str]:
 
 
 def seen_from_managed_bridges(topology: Topology) -> Topology:
-    """Return a topology in which such bridges are Linux bridges.
+    """Return a topology in which the bridges with a controller are Linux bridges.
 
     A managed bridge treats both alike: the link is an untrusted port of one network, which learns addresses.
     """

@@ -39,7 +39,10 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.object_reuse import SectionReuse
 
 MAX_UNTRUSTED_NUMBER: Final = 1 << 62
-"""A higher number of an ignored migration is not continued, or any host could make the next one overflow."""
+"""The numbering of migrations skips ignored records from this number up.
+
+Otherwise, any host could write a huge number and make the next number overflow.
+"""
 
 
 class _MigratedLayout(NamedTuple):
@@ -71,12 +74,12 @@ class Relocation:
     """
 
     def __init__(self) -> None:
-        self._moved = Latest(partial(_moved, SectionReuse()))
+        self._layout = Latest(partial(_build_migrated_layout, SectionReuse()))
 
     def __call__(self, stored: Stored, moves: tuple[Move, ...]) -> Stored:
         if not moves:
             return stored
-        moved = self._moved(_nodes_and_links(stored.topology), moves)
+        moved = self._layout(_nodes_and_links(stored.topology), moves)
         stored = replace(stored, former_bridges=moved.former) if moved.former else stored
         if not moved.declared:
             return stored
@@ -90,12 +93,12 @@ class Relocation:
 def apply_migrations(stored: Stored, moves: Iterable[Move]) -> Stored:
     """Return the topology with each migrated VM or namespace moved to a bridge on its current host.
 
-    The previous bridges are listed in the result's field `former`.
+    The previous bridges are listed in the result's field `former_bridges`.
     """
     return Relocation()(stored, tuple(moves))
 
 
-def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
+def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
     moves_by_node = defaultdict[str, list[Move]](list)
     for move in moves:
         if may_move(topology.nodes.get(move.node)):
@@ -142,7 +145,7 @@ def find_last_move(moves: Iterable[Move], home: str, base: str) -> Move | None:
     `home` and `base` are the node's host and bridge according to the topology file. The search starts at the
     cluster's record, or else at `home`, and ignores the hosts on which the node has not run since then.
     """
-    valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
+    valid = sorted((move for move in moves if move.base == base), key=lambda move: move.number, reverse=True)
     start = next((move for move in valid if move.host == CLUSTER), None)
     later = valid if start is None else [move for move in valid if move.number > start.number]
     visited_hosts = {home if start is None else start.to}

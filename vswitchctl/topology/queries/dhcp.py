@@ -209,7 +209,7 @@ def _service_addresses(
                 yield ServiceAddress(address, subnet, routed=False)
         else:
             identifier = interface_identifier(topology.service_mac(name))
-            yield ServiceAddress(IPv6Address(int(subnet[0]) | identifier), subnet, routed=False)
+            yield ServiceAddress(IPv6Address(int(subnet.network_address) | identifier), subnet, routed=False)
 
 
 def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int]:
@@ -246,7 +246,7 @@ def interface_identifier(mac: str) -> int:
 
 def link_local_address(mac: str) -> str:
     """Return the IPv6 link-local address that is derived from a MAC address."""
-    return str(IPv6Address(0xFE80 << 112 | interface_identifier(mac)))
+    return str(IPv6Address((0xFE80 << 112) | interface_identifier(mac)))
 
 
 def addresses_of_service(topology: Topology, network: str) -> list[str]:

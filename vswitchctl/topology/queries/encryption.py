@@ -53,7 +53,8 @@ def inner_address(host: str) -> str:
     The address depends only on the host's name. All releases must calculate the same address.
     """
     number = int.from_bytes(sha256(host.encode()).digest()[:8])
-    return str(INNER_SUBNET[1 + number % (INNER_SUBNET.num_addresses - 2)])
+    host_count = INNER_SUBNET.num_addresses - 2  # The first and the last address are not used.
+    return str(INNER_SUBNET[1 + number % host_count])
 
 
 def is_inner_address(address: str) -> bool:

@@ -87,6 +87,6 @@ def find_nodes_for_mirror_checks(topology: Topology) -> set[str]:
     sensors = {source.mirror.to for source in sources}
     ends = sensors | {source.name for source in sources if not source.is_group}
     for attached in wires(topology).attached.values():
-        representatives = dict(zip(attached.values(), attached, strict=True)).values()
-        ends.update(representatives if sensors.isdisjoint(attached) else attached)
+        one_end_per_switch = dict(zip(attached.values(), attached, strict=True)).values()
+        ends.update(one_end_per_switch if sensors.isdisjoint(attached) else attached)
     return {split_end(end).node for end in ends}

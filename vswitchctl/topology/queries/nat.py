@@ -73,7 +73,9 @@ def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], 
 
 def outer_owner(topology: Topology, address: str) -> str | None:
     """Return the name of the router that uses the outside address for NAT, or None."""
-    number = int(IPv4Address(address)) if ":" not in address else -1
+    if ":" in address:
+        return None  # NAT uses only IPv4 addresses.
+    number = int(IPv4Address(address))
     for name, router in topology.routers.items():
         if any(number in addresses for addresses, _ in outer_ranges(router)):
             return name
@@ -133,7 +135,7 @@ def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]
 
 def floating_target(topology: Topology, router: Router, address: str) -> Target | None:
     """Return the interface behind a floating IP, or None if the target VM is not found."""
-    return _target_at(topology, router, router.floating[address], 0)
+    return _target_at(topology, router, router.floating[address], port=0)
 
 
 def find_floating_ips_without_forwards(topology: Topology, router: Router) -> dict[str, str]:

@@ -84,7 +84,10 @@ def entities_by_meter(stored: Stored) -> dict[int, EntityId]:
 
 @derived(*GRAPH, stored=("tags", "zones", "home"))
 def numbered_graph(stored: Stored) -> Stored:
-    """Return what decides the holders of tags and zones. Editing an ACL or a group keeps the object."""
+    """Return a version of `stored` that stays the same object until its graph, tags, zones or home change.
+
+    Caches that depend on it therefore survive the edit of an ACL or a group.
+    """
     return stored
 
 

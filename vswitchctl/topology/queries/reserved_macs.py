@@ -103,6 +103,7 @@ class ReservedMacs:
                 yield topology.nat_hop_mac(hop.router, hop.address), f"NAT towards {hop.description}"
         routers = (router for router in topology.routers.values() if network in router.networks)
         if any(forward.check for router in routers for forward in router.forwards):
+            # Each probing bridge puts its number into the last byte of the address.
             prefix = derived_macs.health_check_mac(topology.name, network)[:-2]
             for number in range(MAX_PROBING_BRIDGES):
                 yield f"{prefix}{number:02x}", f"the health checks in network '{network}'"

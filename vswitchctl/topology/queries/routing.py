@@ -80,7 +80,8 @@ def routed_subnets(network: Network) -> Mapping[AnyNetwork, AnyAddress]:
 
     A subnet without a gateway is not routed, and is omitted.
     """
-    return _index_gateways(network.subnets, network.gateway)[0]
+    gateways, _ = _index_gateways(network.subnets, network.gateway)
+    return gateways
 
 
 @function_cache(maxsize=4096)
@@ -134,7 +135,8 @@ def is_routed(network: Network, address: str) -> bool:
 
 @function_cache(maxsize=4096)
 def _is_routed(subnets: tuple[str, ...], gateways: tuple[str, ...], address: str) -> bool:
-    return _index_gateways(subnets, gateways)[1].find(ip_interface(address).ip) is not None
+    _, routed = _index_gateways(subnets, gateways)
+    return routed.find(ip_interface(address).ip) is not None
 
 
 def next_hop_network(topology: Topology, router: Router, route: RouterRoute) -> str | None:
@@ -151,7 +153,10 @@ def gateway_towards(network: Network, next_hop: AnyAddress) -> AnyAddress | None
     """Return the gateway address with which a router asks for the MAC address of a next hop."""
     subnets = routed_subnets(network)
     usable = [subnet for subnet in subnets if subnet.version == next_hop.version]
-    return subnets[max(usable, key=lambda subnet: next_hop in subnet)] if usable else None
+    if not usable:
+        return None
+    containing = (subnet for subnet in usable if next_hop in subnet)
+    return subnets[next(containing, usable[0])]
 
 
 def routes_to_outside(topology: Topology, router: Router, version: int) -> list[RouterRoute]:
@@ -196,6 +201,7 @@ def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
     routes = {IPv4Network(route.via): route.via for route in static}
     for subnet in routed_subnets(network):
         if isinstance(subnet, IPv4Network):
+            # Look up the subnet and then ever shorter prefixes, so that the longest match comes first.
             covering = (by_prefix.get(subnet.supernet(bits)) for bits in range(subnet.prefixlen + 1))
             routes[subnet] = next(filter(None, covering), static[0].via)
     subnets = RoutedSubnets(topology, router)
@@ -268,7 +274,7 @@ def _addresses_by_gateway(
         yield subnet, gateways[subnet], by_position[position]
 
 
-def _has_only_host_prefixes(subnet: AnyNetwork, own: Sequence[IPv4Interface | IPv6Interface]) -> bool:
+def _has_only_host_prefixes(subnet: AnyNetwork, addresses: Sequence[IPv4Interface | IPv6Interface]) -> bool:
     """Return whether all of an interface's addresses in a subnet have the prefix length /32 or /128.
 
     The result is false if the interface has no address in the subnet, or if the subnet is itself a /32 or
@@ -276,7 +282,8 @@ def _has_only_host_prefixes(subnet: AnyNetwork, own: Sequence[IPv4Interface | IP
     """
     lengths = [
         address.network.prefixlen
-        for address in own
+        for address in addresses
         if address.version == subnet.version and address.ip in subnet
     ]
-    return bool(lengths) and min(lengths) == subnet.max_prefixlen > subnet.prefixlen
+    host_length = subnet.max_prefixlen
+    return bool(lengths) and min(lengths) == host_length and subnet.prefixlen < host_length

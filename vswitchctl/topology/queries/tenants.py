@@ -66,7 +66,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     if tenant not in topology.tenants:
         return None
     networks = {name: network for name, network in topology.networks.items() if network.tenant == tenant}
-    nodes = dict(_nodes(topology, tenant, networks))
+    nodes = dict(_select_nodes(topology, tenant, networks))
     ends = {}
     for name, node in nodes.items():
         if isinstance(node, EndpointNode):
@@ -75,8 +75,8 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
     own_ends = ends.keys() | linux_bridges
     links = tuple(link for link in topology.links if not own_ends.isdisjoint(link.ends))
-    acls = _acls(topology, ends)
-    groups = _groups(topology, acls, tenant)
+    acls = _select_acls(topology, ends)
+    groups = _select_groups(topology, acls, tenant)
     document = topology.model_copy(
         update={
             "description": "",
@@ -89,7 +89,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
             "groups": {name: group for name, group in topology.groups.items() if name in groups},
             "acls": {name: rules for name, rules in topology.acls.items() if name in acls},
             "routers": {
-                name: _router(router, networks, nodes)
+                name: _hide_foreign_parts(router, networks, nodes)
                 for name, router in topology.routers.items()
                 if router.tenant == tenant
             },
@@ -100,16 +100,16 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     bridges = {end for link in links for end in link.ends} - ends.keys()
     foreign_names = frozenset(_outside_names(topology, document)) - networks.keys() - nodes.keys()
     return TenantPart(
-        frozenset(_entities(document, ends)),
-        frozenset(ends),
-        frozenset(bridges),
-        document,
-        frozenset(foreign_names),
+        entities=frozenset(_entities(document, ends)),
+        ends=frozenset(ends),
+        bridges=frozenset(bridges),
+        document=document,
+        foreign_names=frozenset(foreign_names),
     )
 
 
-def _outside_names(topology: Topology, own: Topology) -> Iterator[str]:
-    for outside in {topology.routers[name].outside for name in own.routers} - own.networks.keys():
+def _outside_names(topology: Topology, part: Topology) -> Iterator[str]:
+    for outside in {topology.routers[name].outside for name in part.routers} - part.networks.keys():
         if outside is not None:
             yield outside
             for name in uplinks_of(topology, outside):
@@ -119,7 +119,7 @@ def _outside_names(topology: Topology, own: Topology) -> Iterator[str]:
                     yield from uplink.interfaces
 
 
-def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:
+def _select_nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:
     for name, node in topology.nodes.items():
         if isinstance(node, LinuxBridge) and node.network in networks:
             yield name, node
@@ -137,7 +137,7 @@ def _named_qos(ends: dict[str, Interface]) -> set[str]:
     return {interface.qos for interface in ends.values() if interface.qos is not None}
 
 
-def _acls(topology: Topology, ends: dict[str, Interface]) -> set[str]:
+def _select_acls(topology: Topology, ends: dict[str, Interface]) -> set[str]:
     tenant_acls = {acl for interface in ends.values() for acl in interface.acls}
     foreign_acls = {
         acl for end, interface in topology.endpoints().items() if end not in ends for acl in interface.acls
@@ -145,7 +145,7 @@ def _acls(topology: Topology, ends: dict[str, Interface]) -> set[str]:
     return tenant_acls - foreign_acls
 
 
-def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
+def _select_groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     tenant_groups = set[str]()
     foreign_groups = set[str]()
     for name, rules in topology.acls.items():
@@ -162,7 +162,7 @@ def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     }
 
 
-def _router(router: Router, networks: Collection[str], nodes: Collection[str]) -> Router:
+def _hide_foreign_parts(router: Router, networks: Collection[str], nodes: Collection[str]) -> Router:
     """Return a copy of the router that hides the networks and NAT targets of other tenants."""
     is_own = partial(_is_target_in, networks=networks, nodes=nodes)
     return router.model_copy(

@@ -112,12 +112,14 @@ def exits_on(stored: Stored, host: str) -> list[Exit]:
 
 
 def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, node: Uplink) -> Exit:
+    # Take the first route to the outside of each IP version.
     routes = [*routes_to_outside(topology, router, 4)[:1], *routes_to_outside(topology, router, 6)[:1]]
     subnets = routed_subnets(topology.networks[router.outside or ""])
     transits = []
     for route in routes:
         via = ip_address(route.via)
         transits += [Transit(subnet, via, gateway) for subnet, gateway in subnets.items() if via in subnet]
+    # A forward without an address, or with the NAT address, listens on the host's own address.
     on_host = (None, router.nat)
     addresses = {*router.floating, *(forward.address for forward in router.forwards)}.difference(on_host)
     prefixes = routed_ipv6_prefixes(topology, router)

@@ -105,11 +105,11 @@ def list_ip_classes(rules: Sequence[Rule], versions: Sequence[int]) -> list[Traf
     """Divide the packets of the IP versions into the classes that these rules distinguish."""
     traffic = [Traffic("icmp", version, ICMP if version == 4 else ICMPV6) for version in versions]
     for protocol_name, number in PROTOCOLS_WITH_PORTS.items():
-        protocol_rules = [rule for rule in rules if _number(rule) == number]
+        protocol_rules = [rule for rule in rules if _protocol_number(rule) == number]
         if protocol_rules or number == TCP:
             for name, port, ranges in _port_classes(protocol_name, protocol_rules):
                 traffic += [Traffic(name, version, number, port, ranges) for version in versions]
-    numbers = {_number(rule) for rule in rules if type(_number(rule)) is int}
+    numbers = {_protocol_number(rule) for rule in rules if type(_protocol_number(rule)) is int}
     other_protocols = numbers - set(PROTOCOL_NUMBERS.values())
     for protocol in sorted(other_protocols, key=int):
         traffic += [Traffic(f"ip {protocol}", version, int(protocol)) for version in versions]
@@ -134,7 +134,7 @@ def with_other_ways(direct: Sequence[Traffic], *topologies: Topology) -> tuple[T
     if any(router.floating or router.forwards for router in routers):
         for name in sorted({forward.protocol for router in routers for forward in router.forwards}):
             if all(kind.protocol != PROTOCOL_NUMBERS[name] for kind in by_name.values()):
-                by_name[name] = Traffic(name, 4, PROTOCOL_NUMBERS[name], 1, ((0, PORT_MAX),))
+                by_name[name] = Traffic(name, 4, PROTOCOL_NUMBERS[name], port=1, ports=((0, PORT_MAX),))
         kinds += (_in_version(kind, 4, Way.NAT) for kind in by_name.values())
     return tuple(kinds)
 
@@ -142,7 +142,10 @@ def with_other_ways(direct: Sequence[Traffic], *topologies: Topology) -> tuple[T
 def has_other_addresses(interface: Interface) -> bool:
     """Check whether an interface has more than one address of an IP version, or may send from any."""
     is_bound = interface.port_security and interface.ip and not interface.allowed
-    return not is_bound or len(interface.ip) > len({":" in text for text in interface.ip})
+    if not is_bound:
+        return True
+    versions = {6 if ":" in text else 4 for text in interface.ip}
+    return len(interface.ip) > len(versions)
 
 
 def _in_version(kind: Traffic, version: int, way: Way) -> Traffic:
@@ -168,7 +171,7 @@ def _rules_in_use(topologies: Iterable[Topology]) -> Iterator[Rule]:
                 yield from acl
 
 
-def _number(rule: Rule) -> int | str:
+def _protocol_number(rule: Rule) -> int | str:
     return PROTOCOL_NUMBERS.get(str(rule.protocol), rule.protocol)
 
 
@@ -197,6 +200,7 @@ def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, 
             parts[-1] = parts[-1][0], stop - 1
         else:
             parts.append((first, stop - 1))
+    # Sort the groups by their ports, with the ports that no rule mentions last.
     for matching_lists in sorted(
         classes, key=lambda matching_lists: (not matching_lists, classes[matching_lists])
     ):

@@ -22,8 +22,8 @@ def tunnel_peers(topology: Topology, host: str) -> Iterator[tuple[str, str, int]
     """Yield (name, tunnel address, declared path MTU) for each tunnel peer of a host."""
     hosts = placement(topology)
     addresses = tunnel_addresses(topology)
-    ends = {hosts.get(end.bridge, "") for end in tunnel_ends(topology)} & topology.hosts.keys()
-    if host in ends:
-        for peer in sorted(ends - {host}):
+    tunnel_hosts = {hosts.get(end.bridge, "") for end in tunnel_ends(topology)} & topology.hosts.keys()
+    if host in tunnel_hosts:
+        for peer in sorted(tunnel_hosts - {host}):
             if peer in addresses:
                 yield peer, addresses[peer], min(topology.hosts[end_host].mtu for end_host in (host, peer))

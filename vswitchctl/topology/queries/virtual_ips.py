@@ -85,9 +85,9 @@ def sort_virtual_ips_last(topology: Topology, end: str) -> tuple[str, ...]:
     interface = topology.interface(end)
     if interface is None:
         return ()
-    versions = [":" in text for text in interface.ip]
+    versions = [6 if ":" in text else 4 for text in interface.ip]
     if len(versions) == len(set(versions)):
-        return interface.ip
+        return interface.ip  # No IP version has a second address.
 
     def is_virtual(text: str) -> bool:
         return bool(possible_holders(topology, interface.network, strip_prefix_length(text)))

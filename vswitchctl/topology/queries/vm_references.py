@@ -70,13 +70,15 @@ def parse_reference(text: str) -> VmName | None:
     A reference cannot be confused with a node, because a node's name never contains '/'.
     """
     match = _REFERENCE.fullmatch(text) if "/" in text else None
-    return match and VmName(match["network"], match["domain"], (match["mac"] or "").lower())
+    if match is None:
+        return None
+    return VmName(match["network"], match["domain"], (match["mac"] or "").lower())
 
 
 def split_reference_port(text: str) -> tuple[str, int] | None:
     """Split a NAT target such as 'web/web1:80' into ('web/web1', 80). A missing port gives 0."""
     match = _WITH_PORT.fullmatch(text)
-    return match and (match["reference"], int(match["port"] or 0))
+    return (match["reference"], int(match["port"] or 0)) if match else None
 
 
 def claimants(members: Iterable[JoinedNic], hosts: Collection[str]) -> dict[tuple[str, str], list[JoinedNic]]:
@@ -113,7 +115,14 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
             nics = list(domains.values())
             holder = nics[0] if nics else None
             references.append(
-                VmReference(text, network, domain_name, tuple(entities), holder, tuple(nics[1:]))
+                VmReference(
+                    name=text,
+                    network=network,
+                    domain_name=domain_name,
+                    used_by=tuple(entities),
+                    member=holder,
+                    rivals=tuple(nics[1:]),
+                )
             )
     return tuple(references)
 

@@ -52,6 +52,7 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
         for interface_name, interface in interfaces.items() if isinstance(interfaces, MarkedDict) else ():
             if not isinstance(interface, MarkedDict) or KEY not in interface:
                 continue
+            # Copy the node before its first change, because a YAML alias may share it.
             if stripped_node["interfaces"] is interfaces:
                 stripped_node = copy_of(stripped_node)
                 stripped_node["interfaces"] = copy_of(stripped_node["interfaces"])
@@ -114,6 +115,7 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
 def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: NodeKeys, links: _Links) -> None:
     """Link each interface of an endpoint to its bridge. A VLAN interface shares the link of its parent."""
     names = interfaces if isinstance(interfaces, MarkedDict) else {}
+    # Group the interfaces by the device whose link they use.
     devices = defaultdict[str, list[str]](list)
     for name in names:
         is_vlan = tag_of(name) and base_of(name) and not links.get(f"{node}:{name}")

@@ -136,6 +136,7 @@ class Expansion:
 
     def written_path(self, path: Path) -> Path:
         """Translate a key path in the expanded document to the matching path in the user's file."""
+        # The keys of `origins` have two to four steps, from ('nodes', NAME) to a router's route.
         for size in (2, 3, 4):
             if path[:size] in self.origins:
                 return self.origins[path[:size]]

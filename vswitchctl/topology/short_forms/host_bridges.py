@@ -57,16 +57,19 @@ class HostBridges:
         self.added = defaultdict[str, dict[str, MarkedDict]](dict)
         """Maps each LAN or overlay to the bridges that were generated from its `hosts` list."""
         self._nodes = dict(expansion.entries("nodes"))
-        self._names = {name: None for name, node in self._nodes.items() if node.get("kind") in BRIDGE_KINDS}
+        self._bridge_names = {
+            name: None for name, node in self._nodes.items() if node.get("kind") in BRIDGE_KINDS
+        }
+        # Maps the unshortened name of each host's bridge to its real name.
         self._full_names: dict[str, str] = {}
         self._host_of: dict[str, str] = {}
-        self._declared = defaultdict[str, list[str]](list)
+        self._declared_by_host = defaultdict[str, list[str]](list)
         for name, node in self._nodes.items():
             is_remote = node.get("ovsdb") or node.get("openflow")
             if node.get("kind") == "bridge" and not is_remote:
                 host = node.get("host") or (next(iter(self.hosts)) if len(self.hosts) == 1 else HOME)
                 self._host_of[name] = str(host)
-                self._declared[str(host)].append(name)
+                self._declared_by_host[str(host)].append(name)
 
     def host_of(self, bridge: str) -> str | None:
         """Return the host of an Open vSwitch bridge, or None if the bridge is unknown or a remote switch."""
@@ -85,8 +88,8 @@ class HostBridges:
             return []
         name = bridge_name(label, prefix or DEFAULT_PREFIX)
         if self._host_of.get(name) != host:
-            if prefix is None and self._declared[host]:
-                return self._declared[host]
+            if prefix is None and self._declared_by_host[host]:
+                return self._declared_by_host[host]
             if name in self._host_of or name in self._expansion.data["nodes"]:
                 self._report_name_conflict(name, host, origin)
                 return []
@@ -94,7 +97,7 @@ class HostBridges:
             self.added[node][name] = mark(keys, origin.place)
             self._expansion.origins["nodes", name] = origin.path
             self._host_of[name] = host
-            self._names[name] = None
+            self._bridge_names[name] = None
         self._full_names[(prefix or DEFAULT_PREFIX) + label] = name
         return [name]
 
@@ -120,7 +123,7 @@ class HostBridges:
         """
         name = key.bridge or ""
         expansion = self._expansion
-        if name in self._names:
+        if name in self._bridge_names:
             return name if is_name(name) else None
         if name in self._full_names:
             return self._full_names[name]
@@ -147,10 +150,10 @@ class HostBridges:
 
     def _suggest(self, name: str) -> str:
         host = name.removeprefix(DEFAULT_PREFIX)
-        host_bridges = self._declared.get(host) or [self._full_names.get(DEFAULT_PREFIX + host, "")]
+        host_bridges = self._declared_by_host.get(host) or [self._full_names.get(DEFAULT_PREFIX + host, "")]
         if host in self.hosts and len(host_bridges) == 1 and host_bridges[0]:
             return f"the bridge of host {shown(host)} is named {shown(host_bridges[0])}"
-        return self._expansion.suggest(name, self._names, "the bridges are")
+        return self._expansion.suggest(name, self._bridge_names, "the bridges are")
 
 
 def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys]) -> HostBridges:
@@ -256,7 +259,8 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
         hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
     elif isinstance(value, MarkedList | str):
         hosts = read_names(expansion, value, origin)
-        for host in [host for host in hosts or () if host not in bridges.hosts]:
+        unknown_hosts = [host for host in hosts or () if host not in bridges.hosts]
+        for host in unknown_hosts:
             hint = expansion.suggest(host, (ALL,) if host.lower() == ALL else bridges.hosts, "the hosts are")
             remedy = hint or "write 'hosts: all', or add the host to 'hosts' at the top of the file"
             expansion.report((hosts or {}).pop(host), f"unknown host {shown(host)}", remedy)

@@ -33,6 +33,11 @@ also rare in LANs and VPNs.
 DEFAULT_ROUTES: Final = {4: ("default", "0.0.0.0/0"), 6: ("::/0",)}
 
 
+# The positions of the two addresses in a transit subnet.
+_HOST_OFFSET: Final = 1
+_ROUTER_OFFSET: Final = 2
+
+
 class _Refused(Exception):
     """Carries the key, the message and the remedy of an error in a router."""
 
@@ -49,26 +54,27 @@ def expand_through_host(expansion: Expansion, bridges: HostBridges) -> None:
     for name, router in expansion.entries("routers"):
         if not router.keys() & KEYS:
             continue
-        plain = copy_of(router)
+        expanded = copy_of(router)
         for key in KEYS:
-            plain = plain.without(key)
+            expanded = expanded.without(key)
         try:
             if router.get("through_host") not in (None, False):
-                _connect(expansion, bridges, name, router, plain)
+                _connect(expansion, bridges, name, router, expanded)
             else:
                 _refuse_dependent_keys(router)
         except _Refused as error:
             key, message, remedy = error.args
             expansion.report(Origin(("routers", name, key), router.places[key]), message, remedy)
-            plain = plain.without("forwards").without("floating").without("nat").without("outside")
-            plain = plain.without("routes")
-        expansion.replace("routers", name, plain)
+            # Drop the keys that need an outside network, so that they cause no further errors.
+            expanded = expanded.without("forwards").without("floating").without("nat").without("outside")
+            expanded = expanded.without("routes")
+        expansion.replace("routers", name, expanded)
 
 
 def _connect(
-    expansion: Expansion, bridges: HostBridges, name: str, router: MarkedDict, plain: MarkedDict
+    expansion: Expansion, bridges: HostBridges, name: str, router: MarkedDict, expanded: MarkedDict
 ) -> None:
-    """Add the objects of one router to the document, and its new keys to `plain`."""
+    """Add the objects of one router to the document, and its new keys to `expanded`."""
     topology = expansion.data.get("name")
     place = router.places["through_host"]
     for key in ("outside", "nat"):
@@ -89,17 +95,19 @@ def _connect(
     mac = exit_mac(str(topology), uplink)
     routes = _written_routes(router, transits, mac)
     for subnet in transits:
-        route = {"to": DEFAULT_ROUTES[subnet.version][0], "via": str(subnet[1])}
+        route = {"to": DEFAULT_ROUTES[subnet.version][0], "via": str(subnet[_HOST_OFFSET])}
         expansion.origins["routers", name, "routes", len(routes)] = ("routers", name, "through_host")
         routes.put(mark({**route, "mac": mac}, place), place)
-    for key, value in (("outside", network), ("nat", str(transits[0][2])), ("routes", routes)):
-        plain.put(key, value, place)
+    ipv4_transit = transits[0]
+    nat_address = str(ipv4_transit[_ROUTER_OFFSET])
+    for key, value in (("outside", network), ("nat", nat_address), ("routes", routes)):
+        expanded.put(key, value, place)
     for key in ("outside", "nat"):
         expansion.origins["routers", name, key] = ("routers", name, "through_host")
     origin = Origin(("routers", name, "through_host"), place)
     transit: dict[str, Any] = {
         "subnets": [str(subnet) for subnet in transits],
-        "gateway": [str(subnet[2]) for subnet in transits],
+        "gateway": [str(subnet[_ROUTER_OFFSET]) for subnet in transits],
     }
     if "tenant" in router:
         transit["tenant"] = router["tenant"]
@@ -145,7 +153,8 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
     transits: dict[int, AnyNetwork] = {}
     for version, (pool, length) in TRANSIT_RANGES.items():
         size = 1 << (pool.max_prefixlen - length)
-        transits[version] = ip_network((pool[number * size % pool.num_addresses], length))
+        offset = (number * size) % pool.num_addresses
+        transits[version] = ip_network((pool[offset], length))
     for text in _items(router.get("transit")):
         try:
             subnet = ip_network(str(text))
@@ -156,8 +165,10 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
             raise _Refused("transit", message, "write an unused subnet, such as 172.31.255.0/30")
         transits[subnet.version] = subnet
     networks = dict(expansion.entries("networks"))
-    own = [networks[name] for name in map(str, _items(router.get("networks"))) if name in networks]
-    for text in (text for network in own for text in _items(network.get("subnets"))):
+    inside_networks = [
+        networks[name] for name in map(str, _items(router.get("networks"))) if name in networks
+    ]
+    for text in (text for network in inside_networks for text in _items(network.get("subnets"))):
         with suppress(ValueError):  # The network reports its malformed subnet itself.
             used = ip_network(str(text))
             if used.overlaps(transits[used.version]):
@@ -166,7 +177,7 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
                     f"the transit subnet {transits[used.version]} overlaps the router's subnet {used}",
                     "give the key 'transit' an unused subnet, such as 172.31.255.0/30",
                 )
-    has_ipv6 = any(":" in str(text) for network in own for text in _items(network.get("gateway")))
+    has_ipv6 = any(":" in str(text) for network in inside_networks for text in _items(network.get("gateway")))
     return list(transits.values()) if has_ipv6 else [transits[4]]
 
 
@@ -194,7 +205,7 @@ def _leading_to_host(route: MarkedDict, transits: list[AnyNetwork], mac: str) ->
         message = f"the route to {shown(route['to'])} needs IPv6, which the router does not have"
         raise _Refused("routes", message, "give one of its networks an IPv6 gateway, or remove the route")
     completed = copy_of(route)
-    for key, value in (("via", str(transit[1])), ("mac", mac), ("through_host", True)):
+    for key, value in (("via", str(transit[_HOST_OFFSET])), ("mac", mac), ("through_host", True)):
         completed.put(key, value, route.places["to"])
     return completed
 

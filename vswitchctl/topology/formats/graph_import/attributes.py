@@ -37,9 +37,9 @@ def is_native_node(attributes: MarkedDict) -> bool:
     The node needs a valid `kind`. Some kinds need one more attribute, such as 'domain' for a VM.
     """
     kind = attributes.get("kind")
-    return (
-        isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED_KEY_BY_KIND.get(kind, "kind") in attributes
-    )
+    if not isinstance(kind, str) or kind not in NODE_KINDS:
+        return False
+    return kind not in _REQUIRED_KEY_BY_KIND or _REQUIRED_KEY_BY_KIND[kind] in attributes
 
 
 def label_of(attributes: MarkedDict, keys: Sequence[str] = LABELS) -> str:
@@ -87,22 +87,22 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
     return node
 
 
-def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge]:
+def link_attributes(edges: Iterable[Edge], is_native: bool, notes: Notes) -> list[Edge]:
     """Convert edge attributes to link settings: weights become costs, and labels become descriptions.
 
-    `own` is true if the graph is in vswitchctl's format. In that case, settings such as the link type and the
-    UDP port are copied as well.
+    `is_native` is true if the graph is in vswitchctl's format. In that case, settings such as the link type
+    and the UDP port are copied as well.
     """
     edges = list(edges)
     valid_keys = {"description", NETWORK}
-    if own:
+    if is_native:
         valid_keys |= {ORDER, "interface", "kind", "port"}
     converted_edges = []
     for edge, weight in zip(edges, weights([edge.attributes for edge in edges], notes), strict=True):
         link = MarkedDict(edge.attributes.place)
         for key, value in edge.attributes.items():
             if key in valid_keys:
-                link.put(key, value if own else to_single_line(value), edge.attributes.places[key])
+                link.put(key, value if is_native else to_single_line(value), edge.attributes.places[key])
             elif key.lower() not in _USED_ATTRIBUTES and key != "ends":
                 notes.attribute(key)
         label = label_of(edge.attributes)

@@ -70,17 +70,17 @@ def convert(graph: AttributedGraph, name: str, tenant: str, notes: Notes) -> Non
     graph.attributes = _convert_graph_attributes(graph.attributes, bool(native_nodes), name, notes)
 
 
-def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
+def _convert_graph_attributes(attributes: MarkedDict, is_native: bool, name: str, notes: Notes) -> MarkedDict:
     """Convert graph-level attributes to the top-level keys of a topology file.
 
     The name and the description are always converted. Sections such as `networks` and `acls` are converted
-    only if `own` is true, which means that the graph is in vswitchctl's format.
+    only if `is_native` is true, which means that the graph is in vswitchctl's format.
     """
     top_level_keys = MarkedDict(attributes.place)
     for key, value in attributes.items():
         if key.lower() in ("name", "label"):
             continue
-        if key in (SECTIONS if own else ("description",)):
+        if key in (SECTIONS if is_native else ("description",)):
             top_level_keys.put(key, value, attributes.places[key])
         else:
             notes.attribute(key)

@@ -65,20 +65,22 @@ def _parse_positive_number(value: Any) -> float:
 
 def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     """Scale the weights to integer costs from 1 to MAX_LINK_COST, roughly preserving their ratios."""
-    low = min(weights, default=1.0)
-    high = max(weights, default=1.0)
+    lightest = min(weights, default=1.0)
+    heaviest = max(weights, default=1.0)
     factor = 1.0
-    if low == high:
-        return [round(low) if _are_all_integers([low], 1) and low <= MAX_LINK_COST else 1] * len(weights)
-    if high > MAX_LINK_COST:
-        factor = MAX_LINK_COST / high
+    if lightest == heaviest:
+        is_valid_cost = _are_all_integers([lightest], 1) and lightest <= MAX_LINK_COST
+        common_cost = round(lightest) if is_valid_cost else 1
+        return [common_cost] * len(weights)
+    if heaviest > MAX_LINK_COST:
+        factor = MAX_LINK_COST / heaviest
     else:
         # Multiply fractional weights by a power of ten before rounding them to integer costs.
         # Stop scaling when the smallest weight reaches 10, which limits the rounding error to 5%.
         while (
             not _are_all_integers(weights, factor)
-            and low * factor < 10
-            and high * factor * 10 <= MAX_LINK_COST
+            and lightest * factor < 10
+            and heaviest * factor * 10 <= MAX_LINK_COST
         ):
             factor *= 10
     if not _are_all_integers(weights, 1) or factor != 1:

@@ -16,44 +16,45 @@ class _Reader(XmlReader):
     def __init__(self, source: Source) -> None:
         super().__init__(source)
         self.graph = AttributedGraph(MarkedDict(source.place))
+        # Maps ('node' or 'edge', attribute ID) to the name of the attribute.
         self.titles: dict[tuple[str, str], str] = {}
-        self.table = ""
-        self.open: list[MarkedDict] = []
+        self.element_class = ""
+        self.open_elements: list[MarkedDict] = []
 
     def start(self, element: str, xml: dict[str, str]) -> None:
         if element == "graph":
             self.graph.directed = xml.get("defaultedgetype") == "directed"
         elif element == "attributes":
-            self.table = xml.get("class", "")
+            self.element_class = xml.get("class", "")
         elif element == "attribute":
-            self.titles[self.table, xml.get("id", "")] = xml.get("title", "")
+            self.titles[self.element_class, xml.get("id", "")] = xml.get("title", "")
         elif element in ("node", "edge"):
-            self.open.append(self._part(element, xml))
-        elif element == "attvalue" and self.open:
-            self._value(xml)
+            self.open_elements.append(self._add_node_or_edge(element, xml))
+        elif element == "attvalue" and self.open_elements:
+            self._store_value(xml)
 
-    def _part(self, element: str, xml: dict[str, str]) -> MarkedDict:
+    def _add_node_or_edge(self, element: str, xml: dict[str, str]) -> MarkedDict:
         attributes = MarkedDict(self.place)
         for key in ("label", "weight"):
             if key in xml:
                 attributes.put(key, xml[key], self.place)
         if element == "node":
-            self.table = "node"
+            self.element_class = "node"
             self.graph.vertices.put(xml.get("id", ""), attributes, self.place)
         else:
-            self.table = "edge"
+            self.element_class = "edge"
             self.graph.edges.append(Edge(xml.get("source", ""), xml.get("target", ""), attributes))
         return attributes
 
-    def _value(self, xml: dict[str, str]) -> None:
+    def _store_value(self, xml: dict[str, str]) -> None:
         identifier = xml.get("for", xml.get("id", ""))
-        title = self.titles.get((self.table, identifier)) or identifier
-        if title not in self.open[-1]:
-            self.open[-1].put(title, xml.get("value", ""), self.place)
+        title = self.titles.get((self.element_class, identifier)) or identifier
+        if title not in self.open_elements[-1]:
+            self.open_elements[-1].put(title, xml.get("value", ""), self.place)
 
     def end(self, element: str) -> None:
         if element in ("node", "edge"):
-            self.open.pop()
+            self.open_elements.pop()
 
 
 def read_gexf(text: str, source: Source) -> AttributedGraph | None:

@@ -44,6 +44,7 @@ def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
         if "tenant" not in node:
             node.put("tenant", tenant, node.place)
     ports = [list(edge.ports) for edge in graph.edges]
+    # The edges of each node, as (edge index, side). Side 0 is the source, and side 1 is the target.
     links: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     for number, edge in enumerate(graph.edges):
         for side, end in enumerate((edge.source, edge.target)):
@@ -58,7 +59,8 @@ def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
             edge = graph.edges[number]
             port = names.give(IFNAME_MAX, ports[number][side], f"eth{len(interfaces) + 1}")
             ports[number][side] = port
-            network = networks.of(str(node["tenant"]), edge.source if side else edge.target, edge)
+            switch = edge.target if side == 0 else edge.source
+            network = networks.of(str(node["tenant"]), switch, edge)
             interfaces.put(port, mark({"network": network}, node.place), node.place)
         node.put("interfaces", interfaces, node.place)
     graph.edges = [
@@ -87,7 +89,7 @@ class _NetworkNames:
             if edge.source in bridge_graph and edge.target in bridge_graph
         )
         components = enumerate(nx.connected_components(bridge_graph))
-        self._part = {switch: number for number, component in components for switch in component}
+        self._component_of = {switch: number for number, component in components for switch in component}
         self._names: dict[tuple[str, int], str] = {}
 
     def of(self, tenant: str, switch: str, edge: Edge) -> str:
@@ -96,4 +98,4 @@ class _NetworkNames:
             return declared_name
         number = len(self._names) + 1
         new_name = f"lan-{number}" if number > 1 else "lan"
-        return self._names.setdefault((tenant, self._part.get(switch, 0)), new_name)
+        return self._names.setdefault((tenant, self._component_of.get(switch, 0)), new_name)

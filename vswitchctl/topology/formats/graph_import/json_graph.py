@@ -82,9 +82,9 @@ def _is_edge_list(edges: Any) -> bool:
     return any(key in first_edge for key in _SOURCES)
 
 
-def _find_collection(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList | None:
+def _find_collection(container: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList | None:
     for key in keys:
-        part = whole.get(key)
+        part = container.get(key)
         if isinstance(part, MarkedDict | MarkedList):
             return part
     return None
@@ -101,12 +101,12 @@ def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Pla
         yield from (("", value, place) for value, place in zip(part, part.places, strict=True))
 
 
-def _graph_attributes(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
+def _graph_attributes(data: MarkedDict, container: MarkedDict) -> MarkedDict:
     """Return the attributes of the graph itself.
 
     networkx stores the attributes under the key 'graph'. Other programs store them at the top level.
     """
-    attributes = MarkedDict(whole.place)
+    attributes = MarkedDict(container.place)
     nested_attributes = data.get("graph")
     parts = [nested_attributes, data] if isinstance(nested_attributes, MarkedDict) else [data]
     for part in parts:
@@ -142,7 +142,7 @@ def _first_text_value(attributes: MarkedDict, keys: tuple[str, ...]) -> str:
 
 
 def _resolve_node_id(
-    attributes: MarkedDict, keys: tuple[str, ...], graph: AttributedGraph, numbered: list[str]
+    attributes: MarkedDict, keys: tuple[str, ...], graph: AttributedGraph, node_ids: list[str]
 ) -> str:
     """Return the ID of an edge's source or target node.
 
@@ -153,6 +153,6 @@ def _resolve_node_id(
         return _first_text_value(value, (*_IDS, *_NAMES))
     if isinstance(value, bool) or not isinstance(value, str | int):
         return ""
-    if isinstance(value, int) and str(value) not in graph.vertices and 0 <= value < len(numbered):
-        return numbered[value]
+    if isinstance(value, int) and str(value) not in graph.vertices and 0 <= value < len(node_ids):
+        return node_ids[value]
     return str(value)

@@ -11,18 +11,18 @@ from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
-def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
+def rename_nodes(graph: AttributedGraph, labels: dict[str, str], native: set[str], notes: Notes) -> None:
     """Give each imported node a valid, unique name that is based on its label.
 
     A label that is already a valid name is used unchanged, and wins any name conflict. If a label must be
     altered, the original text becomes the node's default description.
 
-    `own` lists the nodes that are already in vswitchctl's format. For these nodes, a 'name' attribute or a
+    `native` lists the nodes that are already in vswitchctl's format. For these nodes, a 'name' attribute or a
     manually chosen ID overrides the label.
     """
     names = DeviceNames()
     preferred_names = {
-        identifier: _preferred_name(identifier, labels, own, node)
+        identifier: _preferred_name(identifier, labels, native, node)
         for identifier, node in graph.vertices.items()
     }
     max_lengths = {
@@ -62,9 +62,9 @@ def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], 
     ]
 
 
-def _preferred_name(identifier: str, labels: dict[str, str], own: set[str], node: MarkedDict) -> str:
+def _preferred_name(identifier: str, labels: dict[str, str], native: set[str], node: MarkedDict) -> str:
     if "name" in node:
         return str(node["name"]).strip()
-    if identifier in own and not GENERATED_ID.fullmatch(identifier):
+    if identifier in native and not GENERATED_ID.fullmatch(identifier):
         return identifier
     return labels.get(identifier) or identifier.replace("::", ".")

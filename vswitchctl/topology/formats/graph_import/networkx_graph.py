@@ -37,7 +37,7 @@ def networkx_data(graph: nx.Graph, source: Source) -> MarkedDict | None:
         _complete(attributed, notes)
     elif attributed.vertices and not any("acls" in part for part in parts):
         attributed.directed = graph.is_directed()
-        convert(attributed, "", "local", notes)
+        convert(attributed, name="", tenant="local", notes=notes)
     data = topology_data(attributed, source, UnknownAttributes(ignore=notes.attribute))
     for line in notes.lines():
         source.findings.append(Finding("warning", source.place.file, 0, CONVERSION, line))
