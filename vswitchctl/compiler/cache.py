@@ -103,6 +103,7 @@ class Items:
             refuse_hidden_inputs(function)
             members = Items(None if entry is None else entry[3])
             entry = function, arguments, function(members, *arguments), members.entries
+        # Store the newest arguments with the result and the entries of the members.
         self.entries[key] = function, arguments, *entry[2:]
         result: T = entry[2]
         return result
@@ -136,8 +137,10 @@ class Cache:
     def __init__(self) -> None:
         # The entry for `ITEMS` is only a placeholder, because each step gets its own `Items` cache.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
+        # The values that are up to date.
         self._current: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}
+        # The steps that have each value as an input.
         self._readers = defaultdict[Value[Any], list[Value[Any]]](list)
 
     def set(self, value: Value[T], content: T) -> None:
@@ -177,6 +180,7 @@ class Cache:
     def _store(self, value: Value[Any], entry: _Entry) -> None:
         previous = self._entries.get(value)
         if value.compare and previous is not None and value.compare(previous.result, entry.result):
+            # Keep the old object, because the steps that read it detect changes by identity.
             entry = _Entry(entry.arguments, previous.result, entry.items)
         self._entries[value] = entry
 

@@ -85,6 +85,7 @@ def with_placeholder_ofports(desired: DesiredState, facts: Facts) -> Facts:
     Use the result only to preview a change. Never use it to configure a switch.
     """
     missing = (key for key in desired.ovs.ports if key not in facts.ofports)
+    # The numbers start high to stay clear of the numbers that real ports have.
     placeholders: dict[PortKey, int] = {key: 0xE000 + index for index, key in enumerate(missing)}
     return replace(facts, ofports={**facts.ofports, **placeholders})
 
@@ -115,6 +116,7 @@ def _remarks(wiring: Wiring, feature_remarks: Mapping[str, Mapping[Owner, Remark
 
 _cookie_owners = Step(Owners, LAYOUT), Step(Owners, POLICY, RULE_PLACES)
 _state_fields = Collected[str, Any](lambda _, hooks: hooks.state_fields)
+# Maps each host-wide step to its result. The lambda uses the step itself as the key.
 _host_results = Collected[Value[Any], Any](lambda _, hooks: {value: value for value in hooks.host_steps})
 _underlays = Collected[str, DesiredState](lambda name, hooks: {name: hooks.underlay})
 

@@ -50,7 +50,7 @@ class _AppCompiler:
         # Remember the result of `isinstance`, because checking against a `Protocol` is slow.
         self._parted = app if isinstance(app, PartedApp) else None
         self._last_inputs: Inputs = ()
-        self._known: dict[Hashable, CachedPart] = {}
+        self._cached_parts: dict[Hashable, CachedPart] = {}
         self._removed_parts: dict[Hashable, CachedPart] = {}
         # Store names instead of `Part` objects, to avoid a reference cycle.
         self._single_part_names: list[Hashable] = []
@@ -63,12 +63,12 @@ class _AppCompiler:
             return self._tables
         parts = list(self._list_parts(switch, inputs))
         count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
-        if self._known:
+        if self._cached_parts:
             removed, added = _diff_parts(self._single_part_names, self._items, parts)
             self._replace(removed, added, switch)
         # Rebuild the flow cache if its size is wrong, as on the first run or with duplicate keys.
-        if len(self._known) != count:
-            self._replace(list(self._known), single(parts), switch)
+        if len(self._cached_parts) != count:
+            self._replace(list(self._cached_parts), single(parts), switch)
         self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
         self._items = _group_items(parts)
         self._last_inputs = inputs
@@ -77,20 +77,21 @@ class _AppCompiler:
     def _list_parts(self, switch: Switch, inputs: Inputs) -> Iterable[Part | Parts]:
         if self._parted is not None:
             return self._parted.parts(switch)
+        # An app that does not split its flows into parts is cached as one unnamed part.
         return (Part("", inputs, lambda *_: self._app.compile(switch)),)
 
-    def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
-        """Update the flow cache: remove the keys in `gone`, and add the entries in `coming`.
+    def _replace(self, removed: Iterable[Hashable], added: Iterable[Part], switch: Switch) -> None:
+        """Update the flow cache: remove the keys in `removed`, and add the entries in `added`.
 
         Cached flows are reused if their inputs are unchanged.
         """
-        cached = dict(self._known)
+        cached = dict(self._cached_parts)
         tables = dict(self._tables)
-        for name in gone:
+        for name in removed:
             cached.pop(name, None)
             tables.pop(name, None)
-        for name, inputs, build_flows in coming:
-            entry = self._known.get(name)
+        for name, inputs, build_flows in added:
+            entry = self._cached_parts.get(name)
             if entry is None or entry[0] != inputs:
                 entry = self._removed_parts.get(name)
             if entry is None or entry[0] != inputs:
@@ -100,11 +101,11 @@ class _AppCompiler:
         # Cache the removed flows until the next update, in case they are added again.
         # A new port's flows are built for a preview, dropped, and needed again once the port exists.
         self._removed_parts = {}
-        for name in gone:
-            entry = self._known.get(name)
+        for name in removed:
+            entry = self._cached_parts.get(name)
             if entry is not None and cached.get(name) is not entry:
                 self._removed_parts[name] = entry
-        self._known = cached
+        self._cached_parts = cached
         self._tables = tables
 
     def _build_table(self, flows: Iterable[Entry], switch: Switch) -> FlowTable:
@@ -128,6 +129,7 @@ def _diff_parts(
     removed = list(old_single_names)
     added = [part for part in parts if isinstance(part, Part)]
     new_items = _group_items(parts)
+    # Merging the dicts gives each function once, in a stable order.
     for make_part in {**old_items, **new_items}:
         old, new = _strip_common_items(old_items.get(make_part, ()), new_items.get(make_part, ()))
         old_by_id = _by_identity(old)
@@ -154,6 +156,7 @@ def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Seq
 
 def _common_prefix_length(some: Sequence[Any], others: Sequence[Any]) -> int:
     """Return the length of the common prefix of two sequences, comparing the items by identity."""
+    # The final False marks the end of the shorter sequence.
     is_identical = [*map(is_, some, others), False]
     return is_identical.index(False)
 

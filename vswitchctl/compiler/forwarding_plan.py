@@ -228,10 +228,10 @@ def _link_membership(
     learn = flood and limit > 0
     return Membership(
         tag,
-        None if is_linux or is_tunnel else tag,
-        flood,
-        learn,
-        limit if learn else 0,
+        vid=None if is_linux or is_tunnel else tag,
+        flood=flood,
+        learn=learn,
+        limit=limit if learn else 0,
         vni=plan.site.vnis[network] if is_tunnel else None,
         mesh=plan.meshes.get(mesh, 0),
     )

@@ -50,19 +50,19 @@ class _Pause:
 
     def __init__(self) -> None:
         self._lock = Lock()
-        self._running = 0
-        self._was_on = False
+        self._active_calls = 0
+        self._was_enabled = False
         self._began = 0.0
         self._freezes = 0
         self._survivor_count = 0
 
     def __enter__(self) -> None:
         with self._lock:
-            if not self._running:
-                self._was_on = gc.isenabled()
+            if not self._active_calls:
+                self._was_enabled = gc.isenabled()
                 self._began = process_time()
                 gc.disable()
-            self._running += 1
+            self._active_calls += 1
 
     def __exit__(self, *_exception: object) -> None:
         try:  # Do not hold `self._lock` during garbage collection, because a finalizer could deadlock.
@@ -71,8 +71,8 @@ class _Pause:
                 self._freeze()
         finally:
             with self._lock:
-                self._running -= 1
-                if not self._running and self._was_on:
+                self._active_calls -= 1
+                if not self._active_calls and self._was_enabled:
                     gc.enable()
 
     def _freeze(self) -> None:

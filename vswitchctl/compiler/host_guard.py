@@ -19,28 +19,31 @@ from vswitchctl.topology.queries.through_host import exits_on
 def find_host_guard(
     intent: Intent, host: str, devices: Mapping[str, Device], read_site: Callable[[], SiteAddresses]
 ) -> HostGuard:
-    """Return the guard of this host."""
-    exits = [found for stored in intent.values() for found in exits_on(stored, host)]
+    """Return the addresses that this host protects, or an empty guard if nothing could reach them.
+
+    An exit is the way out of a router with `through_host`, whose packets the host's kernel forwards.
+    """
+    exits = [exit_ for stored in intent.values() for exit_ in exits_on(stored, host)]
     if not exits and not any(names_by_acl(stored.topology) for stored in intent.values()):
         return HostGuard()
     host_ports = _local_host_port_addresses(intent, host)
     addresses = [address for device in devices.values() for address in device.addresses]
-    own = set[AnyAddress]()
+    own_addresses = set[AnyAddress]()
     for address in (*addresses, *host_ports):
-        own.update(_local_addresses(address))
-    for found in exits:
-        own.update(transit.host for transit in found.transits)
+        own_addresses.update(_local_addresses(address))
+    for exit_ in exits:
+        own_addresses.update(transit.host for transit in exit_.transits)
     tunnel_ends = (text for stored in intent.values() for text in tunnel_addresses(stored.topology).values())
     site = read_site()
     peers = {ip_interface(text).ip for text in tunnel_ends} | site.cluster
-    private = [prefix for found in exits for prefix in found.private]
+    private = [prefix for exit_ in exits for prefix in exit_.private]
     private += (ip_interface(address).network for address in host_ports)
     return HostGuard(
-        own=_sorted(map(ip_network, own)),
-        peers=_sorted(map(ip_network, peers - own)),
+        own=_sorted(map(ip_network, own_addresses)),
+        peers=_sorted(map(ip_network, peers - own_addresses)),
         published=_sorted(map(ip_network, site.published)),
         private=_sorted(private),
-        ports=tuple(sorted({port for found in exits for port in found.ports})),
+        ports=tuple(sorted({port for exit_ in exits for port in exit_.ports})),
     )
 
 

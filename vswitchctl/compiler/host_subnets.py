@@ -15,13 +15,13 @@ SUBNET_REMEDY = "use another subnet for the network, or remove the host port"
 def overlapping_addresses(topology: Topology, devices: Mapping[str, Device]) -> dict[str, frozenset[str]]:
     """Return those addresses of the host's devices whose subnets overlap the subnet of a host port."""
     ports = [node for node in topology.nodes.values() if type(node) is HostPort]
-    wanted: list[str] = []
+    port_addresses: list[str] = []
     for node in ports:
         for interface in node.interfaces.values():
-            wanted += interface.ip
-    if not wanted:
+            port_addresses += interface.ip
+    if not port_addresses:
         return {}
-    found = {name: _overlapping(device.addresses, wanted) for name, device in devices.items()}
+    found = {name: _overlapping(device.addresses, port_addresses) for name, device in devices.items()}
     return {name: addresses for name, addresses in found.items() if addresses}
 
 
@@ -44,7 +44,7 @@ def _overlapping(addresses: Iterable[str], others: Iterable[str]) -> frozenset[s
     subnets = [ip_interface(other).network for other in others]
     overlapping = set()
     for address in addresses:
-        own = ip_interface(address).network
-        if any(own.version == subnet.version and own.overlaps(subnet) for subnet in subnets):
+        own_subnet = ip_interface(address).network
+        if any(own_subnet.version == subnet.version and own_subnet.overlaps(subnet) for subnet in subnets):
             overlapping.add(address)
     return frozenset(overlapping)

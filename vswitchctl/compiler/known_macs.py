@@ -80,6 +80,7 @@ def _network_view(
     interfaces = ((end, endpoint.interface) for end, endpoint in endpoints.items())
     shared = shared_ranges(interfaces).get(network, ())
     attached = {end: switch for end, switch in switches.items() if end in endpoints}
+    # A switch without a next hop gets '', which has no port number, so its endpoints get no entries.
     hops = {switch: next_hop.get((bridge, switch), "") for switch in set(attached.values())}
     peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
     return _NetworkView(
@@ -182,7 +183,7 @@ def _endpoint_table(
 def _location_table(
     plan: ForwardingPlan, numbers: PortNumbers, bridge: str, location: MacLocation
 ) -> MacTable:
-    network, mac, end, switch, owner, _ = location
+    network, mac, end, switch, owner, _bridges = location
     peer = end if switch == bridge else plan.paths[network].next_hop.get((bridge, switch))
     ofport = None if peer is None else numbers.get((bridge, peer))
     if ofport is None:

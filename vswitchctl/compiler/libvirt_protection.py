@@ -44,14 +44,16 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProt
     interface = topology.interface(end)
     if interface is None:
         return
-    acls = (
+    acl_remedy = (
         "add ACLs to the interface with 'acls: NAME'. This interface needs at least one ACL, but the ACL "
         "can allow all traffic"
     )
     if vif.filter and not interface.acls:
-        yield LostProtection(f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acls)
+        yield LostProtection(
+            f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acl_remedy
+        )
     if vif.isolated and not interface.acls:
-        yield LostProtection("libvirt's port isolation has no effect on Open vSwitch", acls)
+        yield LostProtection("libvirt's port isolation has no effect on Open vSwitch", acl_remedy)
     profile = topology.qos.get(interface.qos or "")
     max_rate = None if profile is None else profile.max_rate
     if vif.outbound and (max_rate is None or max_rate.way(inbound=False) is None):

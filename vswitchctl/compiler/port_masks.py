@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+_PORT_COUNT = 0x10000
+
 
 def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
     """Yield (value, mask) pairs that match exactly the given layer 4 ports and port ranges.
@@ -14,11 +16,13 @@ def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
         start = first
         while start <= last:
             # A mask matches a block of ports whose size is a power of two that divides the first port.
-            largest_aligned = (start & -start) or 0x10000
+            lowest_set_bit = start & -start
+            largest_aligned = lowest_set_bit or _PORT_COUNT  # Every size divides port 0.
             remaining = last - start + 1
             largest_fitting = 1 << (remaining.bit_length() - 1)
             size = min(largest_aligned, largest_fitting)
-            yield start, 0x10000 - size
+            mask = _PORT_COUNT - size  # For example, a block of 16 ports has the mask 0xfff0.
+            yield start, mask
             start += size
 
 

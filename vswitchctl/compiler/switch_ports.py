@@ -98,7 +98,9 @@ def _port_columns(
         "bridge": [bridge for bridge, _ in numbers],
         "ofport": numbers.values(),
         "owner": map(owners.__getitem__, numbers),
-        "memberships": [memberships.get(place) or _expected_networks(plan, place[1]) for place in numbers],
+        "memberships": [
+            memberships.get((bridge, peer)) or _expected_networks(plan, peer) for bridge, peer in numbers
+        ],
         "endpoint": map(bool, endpoints),
         "interface": [endpoint and endpoint.interface for endpoint in endpoints],
         "vlan": map(vlans.get, numbers),

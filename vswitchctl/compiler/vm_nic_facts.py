@@ -56,6 +56,7 @@ def vm_facts(
         vifs |= {key: vif for key, vif in locator.remembered(domain.problem).items() if vif.vm == domain.uuid}
     names = Counter([domain.name for domain in domains.domains])
     own_networks = {(network.uri, network.name) for network in domains.networks if is_ours(network.uuid)}
+    # The class is both the cache key and the function, so equal facts give the same object again.
     host = items.get(_Host, _Host, domains.silent, own_networks, netlink.foreign_bridges)
     for domain in domains.domains:
         taps = [locator.tap(interface.device) for interface in domain.interfaces]
@@ -73,10 +74,10 @@ def vm_facts(
         vifs,
         identifiers,
         libvirt_errors,
-        held,
-        problems,
-        _domains_by_mac(domains),
-        admission or VmAdmission(),
+        held=held,
+        unread=problems,
+        names=_domains_by_mac(domains),
+        admission=admission or VmAdmission(),
     )
 
 
@@ -187,10 +188,10 @@ def _current_bridge(netlink: ObservedNetlink, device: str) -> str:
     Up to release 0.8.0, a checksum detour had a Linux bridge with the same owner as the TAP device. Such a
     bridge does not count, because the NIC has neither come from there nor may it return there.
     """
-    marked = netlink.owned.taps.get(device)
+    owned_tap = netlink.owned.taps.get(device)
     name = netlink.taps[device]
     bridge = netlink.owned.linux_bridges.get(name)
-    if marked is not None and bridge is not None and bridge.owner == marked.owner:
+    if owned_tap is not None and bridge is not None and bridge.owner == owned_tap.owner:
         return ""
     return name
 
@@ -225,6 +226,7 @@ class _NicLocator:
         self._foreign = ovs.foreign_ports
         owned = netlink.owned
         taps = {spec.owner: device for device, spec in owned.taps.items() if find_detour(owned, device)}
+        # The marks of a port name its VM and NIC. They are keyed by TAP device, also behind a detour.
         self._port_marks = {
             taps.get(spec.owner, key.name): spec.vif
             for key, spec in ovs.owned.ports.items()
@@ -236,14 +238,14 @@ class _NicLocator:
         bridge = self._netlink.taps.get(device)
         if bridge is None:
             return None
-        marked = self._netlink.owned.taps.get(device)
-        marks = self._port_marks.get(device)
+        owned_tap = self._netlink.owned.taps.get(device)
+        port_marks = self._port_marks.get(device)
         return _Tap(
-            bridge and _current_bridge(self._netlink, device),
-            bridge if marked is None else marked.former,
-            marked is not None,
-            marks is not None,
-            self._foreign.get(device, "") if marks is None else marks.former,
+            master=_current_bridge(self._netlink, device) if bridge else "",
+            former=bridge if owned_tap is None else owned_tap.former,
+            is_marked=owned_tap is not None,
+            has_port=port_marks is not None,
+            ovs_bridge=self._foreign.get(device, "") if port_marks is None else port_marks.former,
         )
 
     def _detoured(self, device: str) -> bool:
@@ -262,14 +264,14 @@ class _NicLocator:
         """
         vifs = {}
         for device, marks in self._port_marks.items():
-            marked = self._netlink.owned.taps.get(device)
-            if marked is not None:
+            owned_tap = self._netlink.owned.taps.get(device)
+            if owned_tap is not None:
                 vif = Vif(
                     device=device,
                     vm=marks.vm_id,
                     interface_id=marks.iface_id,
                     master=_current_bridge(self._netlink, device),
-                    linux_bridge=marked.former,
+                    linux_bridge=owned_tap.former,
                     ovs_bridge=marks.former,
                     status="stale",
                     reason=reason,

@@ -118,6 +118,7 @@ class WiringBuilder:
         self.detours: list[Detour] = []
         self.vlan_links: list[tuple[Link, Owner]] = []
         self.vlans: dict[tuple[str, str], VlanPorts] = {}
+        # The VLAN interfaces of each parent interface.
         self.tagged = defaultdict[str, list[str]](list)
         for link in topology.links:
             if link.kind != "vlan":
@@ -141,7 +142,9 @@ class WiringBuilder:
     def number_ports(self) -> None:
         """Number the ports of each bridge with a user's controller from 1, in the order of its links."""
         counts = {name: 0 for name, spec in self.ovs.bridges.items() if spec.controller}
-        for link in self.topology.links if counts else ():
+        if not counts:
+            return
+        for link in self.topology.links:
             for bridge, peer in link.ways:
                 if bridge not in counts:
                     continue

@@ -82,6 +82,7 @@ def add_links(builder: WiringBuilder, items: Items) -> None:
     for link in builder.topology.links:
         ends = link.ends
         # This loop runs for every link after each change, and `split_end` takes several times as long.
+        # An end has the form 'node:interface' or 'node'.
         first = nodes[ends[0].partition(":")[0]]
         second = nodes[ends[1].partition(":")[0]]
         devices = items.get(ends, _namespace_link, topology, link, first, second, mtus, tx_checksum)
@@ -106,7 +107,11 @@ def _namespace_link(
             inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
             veth = VethSpec(owner, VethEnd(ROOT, device, inside.mtu), inside)
             return _NamespaceLink(
-                owner.text, veth, (bridge, end), PortKey(bridge, device), OvsPortSpec(owner)
+                name=owner.text,
+                veth=veth,
+                place=(bridge, end),
+                key=PortKey(bridge, device),
+                port=OvsPortSpec(owner),
             )
     return None
 

@@ -71,7 +71,10 @@ def _find_obstacle(builder: WiringBuilder, name: str) -> Remark | None:
 
 
 def _is_linked(builder: WiringBuilder, name: str, node: Namespace) -> bool:
-    """Check whether a node gets a veth interface, by which alone an external namespace is recognized."""
+    """Check whether a link leads to one of the namespace's interfaces.
+
+    The daemon recognizes an external namespace only by the veth devices that it has put there.
+    """
     ends = {f"{name}:{interface}" for interface in node.interfaces}
     return any(not ends.isdisjoint(link.ends) for link in builder.topology.links)
 

@@ -39,7 +39,10 @@ def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
                 _add_host_port(builder, devices[0])
         uplink = UplinkAttachment(end, node, bridge_name, datapath, members, owner)
         features = load_hooks(CompileHooks).values()
-        if not any(hooks.attach_uplink(builder, uplink) for hooks in features if hooks.attach_uplink):
+        is_attached_by_feature = any(
+            hooks.attach_uplink(builder, uplink) for hooks in features if hooks.attach_uplink
+        )
+        if not is_attached_by_feature:
             builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
 
 

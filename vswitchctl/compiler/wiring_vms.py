@@ -77,20 +77,21 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
     builder.ports = dict(fixed.ports)
     builder.remarks = dict(fixed.remarks)
     builder.refused = dict(fixed.refused)
-    # An unchanged object is faster to compare for each NIC than an equal one.
+    # The class is both the cache key and the function, so equal inputs give the same object again.
+    # That speeds up the comparison of the inputs for each NIC.
     host = items.get(
         _HostInputs, _HostInputs, settings, fixed.facts, fixed.mtus, fixed.tx_checksum, vms.admission
     )
     for nic in items.get(_Nic, _list_nics, fixed):
         vif = vms.vifs.get(nic.key) or vms.vif(nic.key)
         held = vms.held.get(nic.owner.text) if vms.held else None
-        own = items.get(nic.end, _wire_nic, host, nic, vif, held)
-        builder.netlink.taps.update(own.netlink.taps)
-        builder.ovs.ports.update(own.ovs.ports)
-        builder.ports.update(own.ports)
-        builder.remarks.update(own.remarks)
-        builder.refused.update(own.refused)
-        builder.detours += own.detours
+        nic_wiring = items.get(nic.end, _wire_nic, host, nic, vif, held)
+        builder.netlink.taps.update(nic_wiring.netlink.taps)
+        builder.ovs.ports.update(nic_wiring.ovs.ports)
+        builder.ports.update(nic_wiring.ports)
+        builder.remarks.update(nic_wiring.remarks)
+        builder.refused.update(nic_wiring.refused)
+        builder.detours += nic_wiring.detours
     if builder.detours:
         detour_veths = {detour.pair.owner.text: detour.pair for detour in builder.detours}
         builder.netlink = replace(builder.netlink, veths=fixed.netlink.veths | detour_veths)
@@ -99,14 +100,14 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
         _add_vlan(builder, link, owner)
     builder.number_ports()
     return Wiring(
-        builder.netlink,
-        builder.ovs,
-        builder.ports,
-        builder.remarks,
-        builder.vlans,
-        builder.ends,
-        builder.refused,
-        tuple(fixed.uplinks),
+        netlink=builder.netlink,
+        ovs=builder.ovs,
+        ports=builder.ports,
+        remarks=builder.remarks,
+        vlans=builder.vlans,
+        ends=builder.ends,
+        refused=builder.refused,
+        uplinks=tuple(fixed.uplinks),
         bonds=builder.bonds,
     )
 
@@ -157,11 +158,11 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
     owner = nic.owner
     if end in builder.coming and not vif.ours:
         return  # Skip a VM that runs elsewhere, even if a local VM has the same name.
-    in_linux = isinstance(switch, LinuxBridge)
+    in_linux_bridge = isinstance(switch, LinuxBridge)
     device = (switch.device or bridge) if isinstance(switch, LinuxBridge) else bridge
-    if in_linux and not vif.device:
+    if in_linux_bridge and not vif.device:
         vif = held or vif
-    lost = "" if in_linux else _describe_lost_protection(builder, end, vif)
+    lost = "" if in_linux_bridge else _describe_lost_protection(builder, end, vif)
     if lost and vif.device and not vif.ours:
         builder.refuse(Section.INTERFACES.id(end), owner, lost)
         return
@@ -175,7 +176,7 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
         if end in builder.coming:
             return
         vif = replace(vif, status="pending", reason=refusal)
-    elif vif.device and not in_linux:
+    elif vif.device and not in_linux_bridge:
         marks = VifMarks(vif.interface_id, nic.key.mac, vif.vm, nic.key.domain, vif.ovs_bridge)
         port = vif.device
         if needs_detour(vif) and not builder.tx_checksum:

@@ -101,7 +101,8 @@ class _SiteBuilder:
             for lan in self.lans
             if host not in lan.interfaces and not lan.networks.keys().isdisjoint(tags)
         ]
-        return min(candidates, key=lambda lan: interface not in lan.interfaces.values(), default=None)
+        with_same_interface = [lan for lan in candidates if interface in lan.interfaces.values()]
+        return next(iter(with_same_interface or candidates), None)
 
     def _add_network(self, wanted: str, imported: Network, host: str) -> str:
         name = (
@@ -114,8 +115,8 @@ class _SiteBuilder:
             taken += [ip_network(text) for text in network.get("subnets", ())]
         self.networks[name] = imported.model_dump(mode="json", exclude_defaults=True)
         # The subnets of one tenant must not overlap, but each host may have its own 192.168.122.0/24.
-        own = list(map(ip_network, imported.subnets))
-        if any(one.version == other.version and one.overlaps(other) for one in own for other in taken):
+        subnets = list(map(ip_network, imported.subnets))
+        if any(new.version == old.version and new.overlaps(old) for new in subnets for old in taken):
             del self.networks[name]["subnets"]
         return name
 

@@ -50,6 +50,7 @@ def choose_unused_name(name: str, taken: Collection[str]) -> str:
     candidate = name[:MAX_NAME_LENGTH]
     number = 2
     while candidate in taken:
-        candidate = f"{name[: MAX_NAME_LENGTH - 6]}-{number}"
+        stem = name[: MAX_NAME_LENGTH - 6]  # Leave room for a hyphen and five digits.
+        candidate = f"{stem}-{number}"
         number += 1
     return candidate

@@ -46,7 +46,7 @@ def discover(
     names = Counter(domain.name for domain in domains.domains)
     own_bridges = {network.bridge for network in domains.networks if is_ours(network.uuid)}
     for bridge in sorted(netlink.foreign_bridges - own_bridges):
-        draft.linux_bridge(bridge)
+        draft.add_linux_bridge(bridge)
     for domain in domains.domains:
         key = domain.name if names[domain.name] == 1 and _is_valid_domain_name(domain.name) else domain.uuid
         aliases = {domain.name, domain.uuid}
@@ -54,8 +54,8 @@ def discover(
             nic for nic in domain.interfaces if not any(VifKey(alias, nic.mac) in taken for alias in aliases)
         ]
         if nics or not domain.interfaces:
-            draft.vm(domain, key, nics)
-    draft.physical_lans()
+            draft.add_vm(domain, key, nics)
+    draft.add_physical_lans()
     return Topology.model_validate(
         {
             "name": name,
@@ -88,12 +88,12 @@ class _Draft:
     vlans: dict[str, dict[str, int]] = field(default_factory=dict)
     """The VLANs found on existing Open vSwitch bridges. `vlans[bridge][network]` is the VLAN tag."""
 
-    def linux_bridge(self, bridge: str) -> None:
+    def add_linux_bridge(self, bridge: str) -> None:
         """Import a Linux bridge and add a network for it. Skip the bridge if its name is not allowed."""
         if node_name(bridge) != bridge:
             return
         libvirt_network = next((net for net in self.domains.networks if net.bridge == bridge), None)
-        network = self._network(libvirt_network.name if libvirt_network is not None else bridge)
+        network = self._add_network(libvirt_network.name if libvirt_network is not None else bridge)
         if libvirt_network is not None and libvirt_network.subnets:
             self.networks[network]["subnets"] = list(libvirt_network.subnets)
         device = self.netlink.addressed.get(bridge)
@@ -102,7 +102,7 @@ class _Draft:
         self.network_of[bridge] = network
         self.nodes[bridge] = {"kind": "linux-bridge", "network": network, "external": True}
 
-    def _network(self, wanted: str) -> str:
+    def _add_network(self, wanted: str) -> str:
         name = _choose_unused_name(node_name(wanted), self.networks)
         self.networks[name] = {"tenant": self.tenant}
         return name
@@ -110,10 +110,10 @@ class _Draft:
     def _shared_network(self, name: str) -> str:
         """Return the name of a network that several NICs share. Create the network on first use."""
         if name not in self.network_of:
-            self.network_of[name] = self._network(name)
+            self.network_of[name] = self._add_network(name)
         return self.network_of[name]
 
-    def vm(self, domain: Domain, key: str, nics: list[DomainInterface]) -> None:
+    def add_vm(self, domain: Domain, key: str, nics: list[DomainInterface]) -> None:
         name = _choose_unused_name(node_name(domain.name), self.nodes)
         interfaces: dict[str, Any] = {}
         remarks = [domain.problem] if domain.problem else []
@@ -166,7 +166,7 @@ class _Draft:
             return network, "", {"description": text}
         return self._shared_network(UNPLUGGED_NETWORK), "", {}
 
-    def physical_lans(self) -> None:
+    def add_physical_lans(self) -> None:
         """Add a LAN node for each Open vSwitch bridge that has tagged NICs and exactly one trunk uplink."""
         for bridge, trunk in self.vlans.items():
             uplinks = [
@@ -196,7 +196,8 @@ class _Draft:
 def _choose_unused_name(name: str, taken: Collection[str]) -> str:
     if name not in taken:
         return name
+    stem = name[: MAX_NAME_LENGTH - 6]  # Leave room for a hyphen and five digits.
     number = 2
-    while f"{name[: MAX_NAME_LENGTH - 6]}-{number}" in taken:
+    while f"{stem}-{number}" in taken:
         number += 1
-    return f"{name[: MAX_NAME_LENGTH - 6]}-{number}"
+    return f"{stem}-{number}"

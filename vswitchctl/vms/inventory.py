@@ -266,13 +266,13 @@ class _VmSnapshot:
             mtu=interface.mtu,
             link_up=interface.link_up,
             device=vif.device,
-            bridge=self._bridge(vif.device),
+            bridge=self._find_bridge(vif.device),
             addresses=addresses.texts if addresses is not None else (),
             addresses_from=addresses.source if addresses is not None else "",
         )
-        return self._refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
+        return self._with_refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
 
-    def _refusal(self, view: NicView, domain: Domain) -> NicView:
+    def _with_refusal(self, view: NicView, domain: Domain) -> NicView:
         """Add the reason to a NIC's status if the NIC was refused by its network, and return the status."""
         for uuid, owner, reason in self._refused:
             if uuid == domain.uuid and view.mac in reason:
@@ -280,7 +280,7 @@ class _VmSnapshot:
                 return view.model_copy(update={**fields, "status": Status.PENDING})
         return view
 
-    def _bridge(self, device: str) -> str:
+    def _find_bridge(self, device: str) -> str:
         """Return the name of the bridge that has the device as a port, or '' if there is no such bridge."""
         if not device:
             return ""

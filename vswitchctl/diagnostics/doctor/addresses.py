@@ -38,11 +38,11 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def find_unreachable_addresses(
-    local: Topology, devices: Mapping[str, Device], kernel: set[str]
+    local: Topology, devices: Mapping[str, Device], kernel_bridges: set[str]
 ) -> Iterator[UnreachableAddresses]:
     """Warn about host IP addresses on devices that deliver no packets to the host.
 
-    One example is a bridge's internal device. `kernel` names the bridges that use the kernel datapath.
+    One example is a bridge's internal device. `kernel_bridges` use the kernel datapath.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:
@@ -59,12 +59,12 @@ def find_unreachable_addresses(
                 f"The address is on Linux bridge '{name}', which does not deliver packets to the host",
                 devices,
             )
-    if not kernel:
+    if not kernel_bridges:
         return
     for link in local.links:
         for end, neighbour in link.ways:
             uplink = local.nodes.get(end)
-            if isinstance(uplink, Uplink) and neighbour in kernel:
+            if isinstance(uplink, Uplink) and neighbour in kernel_bridges:
                 for device in uplink.interfaces:
                     yield from _report_device_addresses(
                         end,

@@ -94,6 +94,7 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
         yield "error", f"expired {counted(-days, 'day')} ago", remedy
     elif days < EXPIRY_WARNING_DAYS:
         yield "warning", f"expires in {counted(days, 'day')}", remedy
+    # `key` and `ca` hold the results of two checks. None means that the check was not made.
     if certificate.key is False:
         yield (
             "error",

@@ -120,10 +120,15 @@ class Doctor:
         loop = self._loop
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
         sources = FactSources(
-            self._store.read, loop.netlink.read, loop.ovs.read, loop.netlink.ingress_filtered,
-            loop.netlink.qdiscs, self._counts,
-            {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
-        )  # fmt: skip
+            intent=self._store.read,
+            netlink=loop.netlink.read,
+            ovs=loop.ovs.read,
+            filtered=loop.netlink.ingress_filtered,
+            qdiscs=loop.netlink.qdiscs,
+            counts=self._counts,
+            libvirt={uri: domains.silent.get(uri, "") for uri in self._settings.libvirts},
+            domains=domains.domains,
+        )
         facts = host_facts(self._settings, sources, "", ping_hosts=False)
         return *findings(facts, has_health=True), *task_findings(loop.host)
 
@@ -184,14 +189,14 @@ def diagnose_without_daemon(
         return *findings(facts, has_health=has_health), *protection_findings(protections)
 
 
-def _read_protections(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
+def _read_protections(settings: Settings, sources: FactSources) -> tuple[ProtectionView, ...]:
     """Read the status of the safeguards, such as packet filters, that protect the host from VMs.
 
     Read errors are ignored, because other checks report them.
     """
     bridges: dict[str, Owner] = {}
     with suppress(VswitchctlError, OSError):
-        networks = list_desired_libvirt_networks(settings.host, *reads.intent().values())
+        networks = list_desired_libvirt_networks(settings.host, *sources.intent().values())
         bridges = {network.bridge: owner for owner, network in networks.items()}
     with suppress(VswitchctlError, OSError), closing(NetlinkDriver()) as netlink:
         observed = netlink.read()
@@ -227,11 +232,11 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
         return driver.read()
 
     return FactSources(
-        intent,
-        lambda: netlink().read(),
-        ovs,
-        lambda: netlink().ingress_filtered(),
-        lambda: netlink().qdiscs(),
+        intent=intent,
+        netlink=lambda: netlink().read(),
+        ovs=ovs,
+        filtered=lambda: netlink().ingress_filtered(),
+        qdiscs=lambda: netlink().qdiscs(),
     )
 
 
@@ -244,7 +249,9 @@ def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
         unknown[what] = str(error)
 
 
-def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_hosts: bool = True) -> HostFacts:
+def host_facts(
+    settings: Settings, sources: FactSources, daemon: str, *, ping_hosts: bool = True
+) -> HostFacts:
     """Collect the host's state for `vswitchctl doctor`. With `ping_hosts`, also ping tunnel peers."""
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
@@ -261,9 +268,9 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     certificates = list[CertificateFact]()
     if not database.unknown:
         with _record_read_error(unknown, "topologies"):
-            intent = reads.intent()
+            intent = sources.intent()
     with _record_read_error(unknown, "devices"):
-        observed = reads.netlink()
+        observed = sources.netlink()
         devices = observed.addressed
         mtus = _read_mtus(observed, intent)
     with _record_read_error(unknown, "ways to other hosts"):
@@ -271,11 +278,11 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
             ping_results |= ping_addresses(peer_ping_sizes(intent, settings.host))
     if not switch.unknown:
         with _record_read_error(unknown, "foreign objects"):
-            foreign = _read_foreign_facts(reads, switch)
+            foreign = _read_foreign_facts(sources, switch)
         with _record_read_error(unknown, "queues"):
-            queued = _check_qdiscs(reads)
+            queued = _check_qdiscs(sources)
         with _record_read_error(unknown, "bonds"):
-            ovs = reads.ovs()
+            ovs = sources.ovs()
             managed_ports = ovs.owned.ports
             bonds = {
                 managed_ports[key].owner: bond for key, bond in ovs.bonds.items() if key in managed_ports
@@ -293,11 +300,29 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
             services[owner] = problem
     restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
     return HostFacts(
-        daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
-        tuple(certificates), settings.host, ping_results, _collect_nic_mtus(reads.domains), devices, queued,
-        restart_problems(restarts, time.time()), has_supervisor_died(settings),
-        absent_addresses(settings), bonds, services, hooks=read_hook_state(),
-    )  # fmt: skip
+        daemon=daemon,
+        switch=switch,
+        database=database,
+        files=tuple(files),
+        kernel=kernel_facts(),
+        intent=intent,
+        mtus=mtus,
+        foreign=foreign,
+        libvirt=sources.libvirt,
+        unknown=unknown,
+        certificates=tuple(certificates),
+        host=settings.host,
+        echoes=ping_results,
+        nics=_collect_nic_mtus(sources.domains),
+        devices=devices,
+        queued=queued,
+        restarts=restart_problems(restarts, time.time()),
+        unsupervised=has_supervisor_died(settings),
+        absent=absent_addresses(settings),
+        bonds=bonds,
+        services=services,
+        hooks=read_hook_state(),
+    )
 
 
 def database_facts(settings: Settings) -> DatabaseFacts:
@@ -333,18 +358,18 @@ def _collect_nic_mtus(domains: Iterable[Domain]) -> dict[VifKey, int]:
     return mtus
 
 
-def _read_foreign_facts(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:
-    ovs = reads.ovs()
-    flows, meters = reads.counts(ovs) if not switch.vswitchd else ({}, {})
+def _read_foreign_facts(sources: FactSources, switch: SwitchFacts) -> ForeignFacts:
+    ovs = sources.ovs()
+    flows, meters = sources.counts(ovs) if not switch.vswitchd else ({}, {})
     owned = {key.name for key in ovs.owned.ports}
-    return ForeignFacts(ovs.foreign, flows, meters, reads.filtered() & owned)
+    return ForeignFacts(ovs.foreign, flows, meters, sources.filtered() & owned)
 
 
-def _check_qdiscs(reads: FactSources) -> dict[str, bool]:
+def _check_qdiscs(sources: FactSources) -> dict[str, bool]:
     """Check for each port with QoS queues whether the kernel has the HTB qdiscs that the queues need."""
-    managed_ports = reads.ovs().owned.ports.items()
+    managed_ports = sources.ovs().owned.ports.items()
     ports = {key.name: spec.devices(key.name) for key, spec in managed_ports if spec.queues is not None}
-    qdiscs = reads.qdiscs() if ports else {}
+    qdiscs = sources.qdiscs() if ports else {}
     return {name: all(qdiscs.get(device) == "htb" for device in ports[name]) for name in ports}
 
 

@@ -70,6 +70,7 @@ def _list_installed_modules() -> Iterator[str]:
     directory = Path("/lib/modules", os.uname().release)
     for file in ("modules.dep", "modules.builtin"):
         with contextlib.suppress(OSError):
+            # Extract 'veth' from a line such as 'kernel/drivers/net/veth.ko' or '.../veth.ko.xz:'.
             names = re.findall(r"([\w-]+)\.ko[.\w]*(?::|$)", (directory / file).read_text(), re.MULTILINE)
             yield from (name.replace("-", "_") for name in names if name.replace("-", "_") in MODULES)
 
@@ -133,11 +134,12 @@ def device_mtus(names: Collection[str]) -> dict[str, int]:
         return dict(_read_mtus(ioctl_socket, names))
 
 
-def _read_mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
+def _read_mtus(ioctl_socket: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
     for name in names:
+        # struct ifreq has 16 bytes for the NUL-terminated name, followed by the MTU.
         request = struct.pack("16sI12x", name.encode()[:15], 0)
         with contextlib.suppress(OSError):  # Skip a missing device. Another check reports it.
-            yield name, struct.unpack_from("16xI", fcntl.ioctl(asking, _SIOCGIFMTU, request))[0]
+            yield name, struct.unpack_from("16xI", fcntl.ioctl(ioctl_socket, _SIOCGIFMTU, request))[0]
 
 
 def absent_addresses(settings: Settings) -> dict[str, str]:

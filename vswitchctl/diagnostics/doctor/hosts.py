@@ -46,7 +46,7 @@ def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterat
 
 def _check_unfiltered_members(views: Sequence[HostView]) -> Iterator[FindingView]:
     """Warn of members whose relay lets any host certificate write the reports of other hosts."""
-    members = (view for view in views if view.database and ":" not in view.database)
+    members = (view for view in views if _is_cluster_uuid(view.database))
     for view in members:
         if view.version and parse_version(view.version) < parse_version(FILTERED_REPORTS):
             yield FindingView(
@@ -103,16 +103,27 @@ def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str,
     The argument is {host name: (database, host address)}. `database` is either a cluster UUID or the address
     of a database server.
     """
-    clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
+    cluster_by_member_ip = {
+        _strip_port(address): database
+        for database, address in followed.values()
+        if _is_cluster_uuid(database)
+    }
     hosts_by_database = defaultdict(list)
-    for host, (name, _) in sorted(followed.items()):
-        cluster = clusters.get(hosts_of(name)[0], "") if ":" in name else name
+    for host, (database, _) in sorted(followed.items()):
+        cluster = database
+        if ":" in database:  # The host is a client, so it belongs to the cluster of its first server.
+            cluster = cluster_by_member_ip.get(hosts_of(database)[0], "")
         if cluster:
             hosts_by_database[cluster].append(host)
     return {
         cluster: tuple(hosts)
         for cluster, hosts in sorted(hosts_by_database.items(), key=lambda pair: pair[1])
     }
+
+
+def _is_cluster_uuid(database: str) -> bool:
+    """Tell the UUID that a cluster member reports from the server address that a client reports."""
+    return bool(database) and ":" not in database
 
 
 def _strip_port(address: str) -> str:
@@ -125,9 +136,12 @@ def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) 
 
     The comparison allows for the round-trip time of the request.
     """
-    offsets = {
-        view.name: view.time - min(max(view.time, asked), answered) for view in views if view.time is not None
-    }
+    offsets = {}
+    for view in views:
+        if view.time is not None:
+            # An accurate clock shows a time between `asked` and `answered`, and gets the offset 0.
+            nearest_accurate_time = min(max(view.time, asked), answered)
+            offsets[view.name] = view.time - nearest_accurate_time
     if not offsets:
         return
     median_offset = median_low(offsets.values())

@@ -92,7 +92,7 @@ def _check_nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _check_capabilities(kernel: KernelFacts) -> FindingView:
-    missing = [name for name, bit in CAPABILITIES.items() if not kernel.capabilities >> bit & 1]
+    missing = [name for name, bit in CAPABILITIES.items() if not kernel.capabilities & (1 << bit)]
     if missing:
         return _finding(
             check="capabilities",

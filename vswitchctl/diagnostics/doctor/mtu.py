@@ -39,13 +39,17 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     all_ok = True
     for _, stored in sorted(facts.intent.items()):
         oversized = [*_check_interface_mtus(stored), *_check_vm_mtus(stored, facts.nics)]
-        requirements = [need for need in required_mtus(stored.topology) if need.device in facts.mtus]
-        unmet = [need for need in requirements if facts.mtus[need.device] < need.mtu]
+        requirements = [
+            requirement for requirement in required_mtus(stored.topology) if requirement.device in facts.mtus
+        ]
+        unmet = [
+            requirement for requirement in requirements if facts.mtus[requirement.device] < requirement.mtu
+        ]
         checked_count += len(requirements)
         all_ok = all_ok and not unmet and not oversized
         yield from oversized
-        for need in unmet:
-            yield _report_small_mtu(stored, need, facts.mtus[need.device])
+        for requirement in unmet:
+            yield _report_small_mtu(stored, requirement, facts.mtus[requirement.device])
     if all_ok:
         yield _finding(
             check="MTU",
@@ -85,26 +89,29 @@ def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
     paths_of = cache(compute_paths)  # The networks of one trunk have the same shape.
     for network in topology.networks:
         paths = paths_of(network_shape(links, network)).with_attached(links.attached.get(network, {}))
-        for hop in paths.carried.union(starmap(pair, paths.attached.items())):
+        edge_hops = starmap(pair, paths.attached.items())
+        for hop in paths.carried.union(edge_hops):
             for name in names.get(hop, ()):
                 networks[name].add(network)
     return networks
 
 
-def _report_small_mtu(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
-    namespace, device = need.device
+def _report_small_mtu(stored: Stored, requirement: RequiredMtu, mtu: int) -> FindingView:
+    namespace, device = requirement.device
     location = f"{device} in namespace {namespace}" if namespace else device
     ip_command = f"ip -n {namespace}" if namespace else "ip"
-    noun = "network" if len(need.networks) == 1 else "each of the networks"
-    consumer = f"{noun} {', '.join(need.networks)}" if need.networks else "the device"
+    noun = "network" if len(requirement.networks) == 1 else "each of the networks"
+    consumer = f"{noun} {', '.join(requirement.networks)}" if requirement.networks else "the device"
     return _finding(
         check="MTU",
         level="error",
-        found=f"device {location} has an MTU of {mtu} bytes, but {consumer} needs {need.mtu} bytes",
-        remedy=f"run '{ip_command} link set {device} mtu {need.mtu}', or give the network a smaller 'mtu'",
+        found=f"device {location} has an MTU of {mtu} bytes, but {consumer} needs {requirement.mtu} bytes",
+        remedy=(
+            f"run '{ip_command} link set {device} mtu {requirement.mtu}', or give the network a smaller 'mtu'"
+        ),
         topology=stored.topology.name,
-        entity=need.entity,
-        source=stored.sources.get(need.entity),
+        entity=requirement.entity,
+        source=stored.sources.get(requirement.entity),
     )
 
 

@@ -96,7 +96,7 @@ def weigh_status(
     update = {
         "healthy": not problems,
         # The sort is stable, so problems with equal numbers stay in the order of their severity.
-        "problems": tuple(sorted(problems, key=lambda problem: -problem.endpoints)),
+        "problems": tuple(sorted(problems, key=lambda problem: problem.endpoints, reverse=True)),
         "parts": tuple(count_parts(health, hidden)),
         "unchecked": tuple(view for view in health if view.health is Health.UNCHECKED),
         "subjects": () if subject is None else subject.names,
@@ -105,7 +105,7 @@ def weigh_status(
 
 
 def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int]) -> list[PartView]:
-    """Take `in-sync` away from each host that matches an old generation, because it has missed a change.
+    """Change the status of a host from 'in-sync' to 'applying' if it has applied only an old generation.
 
     `generations` comes from this host's database, which can itself be behind the other hosts.
     """

@@ -41,6 +41,7 @@ The Port table can be large, so these columns are read only if a managed bridge 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
     """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
     appctl = Unixctl(rundir, REPLY_TIMEOUT)
+    # This becomes the error message if ovs-vswitchd does not reply.
     vswitchd = ""
     connections = None
     try:
@@ -101,7 +102,7 @@ def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
                 mirror["name"],
                 output_port=output["name"] if output else "",
                 output_owner=_owner(output) if output else None,
-                output_vlan=None if mirror["output_port"] else mirror["output_vlan"] or None,
+                output_vlan=None if mirror["output_port"] else (mirror["output_vlan"] or None),
                 selects_packets=bool(
                     mirror["select_all"] or mirror["select_src_port"] or mirror["select_dst_port"]
                 ),

@@ -28,9 +28,9 @@ def findings(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPorts) 
         local = local_part(stored.topology, host, stored.home)
         yield from _check_renamed_vms(local, vms)
         yield from _check_duplicate_macs(stored, local, learned)
-        for end, unprotected_end in find_unprotected_interfaces(local, vms):
-            subject = f"{local.name}/interfaces/{end}: {unprotected_end.what}"
-            remedy = f"{unprotected_end.remedy}. {NEXT_START_WARNING[0].upper()}{NEXT_START_WARNING[1:]}"
+        for end, lost_protection in find_unprotected_interfaces(local, vms):
+            subject = f"{local.name}/interfaces/{end}: {lost_protection.what}"
+            remedy = f"{lost_protection.remedy}. {NEXT_START_WARNING[0].upper()}{NEXT_START_WARNING[1:]}"
             yield _finding(check="protection", found=subject, remedy=remedy)
 
 

@@ -187,7 +187,7 @@ class HostNames:
         return names
 
     @cached_property
-    def _sets(self) -> Mapping[str, Mapping[int, str]]:
+    def _acl_sets(self) -> Mapping[str, Mapping[int, str]]:
         return {
             name: {number: " + ".join(names) for names, number in number_acl_sets(stored.topology).items()}
             for name, stored in self.intent.items()
@@ -209,7 +209,7 @@ class HostNames:
         return Names(
             self._tags.get(topology, {}),
             self._ports.get(bridge, {}),
-            self._sets.get(topology, {}),
+            self._acl_sets.get(topology, {}),
             self._routers.get(topology, {}),
         )
 
@@ -362,7 +362,10 @@ class HostNames:
         return Scope(owners, tags)
 
     def _stored(self, topology: str | None) -> Iterator[Stored]:
-        yield from self.intent.values() if topology is None else (self.topology(topology),)
+        if topology is None:
+            yield from self.intent.values()
+        else:
+            yield self.topology(topology)
 
     def _find_entities(self, section: str, noun: str, text: str) -> list[tuple[Stored, str]]:
         topology, name = _split_topology_prefix(text)

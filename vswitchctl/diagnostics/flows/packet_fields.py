@@ -39,7 +39,8 @@ _METADATA_PREFIXES = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
 
 def parse_headers(text: str) -> Headers:
     """Parse a text such as 'tcp,ip_src=10.1.0.22,tcp_dst=80'. Raise UserError if it is invalid."""
-    known_fields([split_in_port(text)[0]])
+    without_in_port, _ = split_in_port(text)
+    known_fields([without_in_port])  # Called only to reject invalid fields.
     words = [word.strip() for word in text.split(",") if word.strip()]
     protocols = {word for word in words if word in PROTOCOLS}
     headers: Headers = {"ip" if word == "ipv4" else word: "" for word in protocols}
@@ -66,7 +67,8 @@ def split_in_port(text: str) -> tuple[str, str]:
         )
     words = [word.strip() for word in text.split(",")]
     ports = [word.partition("=")[2] for word in words if word.startswith("in_port=")]
-    return ",".join(word for word in words if not word.startswith("in_port=")), "".join(ports[:1])
+    other_words = [word for word in words if not word.startswith("in_port=")]
+    return ",".join(other_words), ports[0] if ports else ""
 
 
 def _canonical_field_name(name: str, value: str, protocols: set[str]) -> str:
@@ -141,4 +143,5 @@ def compatible(first: KnownFields, second: KnownFields) -> bool:
 
 
 def _overlap(a: MaskedValue, b: MaskedValue) -> bool:
-    return not (a.value ^ b.value) & a.mask & b.mask
+    conflicting_bits = (a.value ^ b.value) & a.mask & b.mask
+    return not conflicting_bits

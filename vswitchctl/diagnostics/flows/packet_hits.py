@@ -12,7 +12,7 @@ from operator import and_, or_
 from struct import unpack_from
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.flows.would_match import KnownFields, oxm_fields, would_match
+from vswitchctl.diagnostics.flows.would_match import FIELD_ID_BITS, KnownFields, oxm_fields, would_match
 from vswitchctl.model.flow import FlowKey, FlowValue, priority, table_id
 from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
@@ -21,9 +21,11 @@ FieldMatches = Mapping[int, tuple[int, int]]
 """The match of a flow: a (value, mask) pair for each field, keyed by OXM class and field number."""
 
 _FULL_MASKS = {
-    header & ~0x1FF: field.full for field in FIELDS.values() for header in (field.header, field.action_header)
+    header & FIELD_ID_BITS: field.full
+    for field in FIELDS.values()
+    for header in (field.header, field.action_header)
 }
-_CONJ_ID = CONJ_ID.header & ~0x1FF
+_CONJ_ID = CONJ_ID.header & FIELD_ID_BITS
 _CONJUNCTION = b"".join(part for part in conjunction(0, 1, 2).parts if isinstance(part, bytes))[:10]
 """An encoded `conjunction` action begins with these bytes.
 
@@ -38,13 +40,14 @@ class _Clause(NamedTuple):
     """
 
     number: int
-    of: int
+    clause_count: int
     priority: int
-    wants: FieldMatches
+    matches: FieldMatches
 
 
 def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
     """Return the flows that a packet may hit. `known` holds the packet's known header values."""
+    # A flow's key holds the table and the priority in three bytes, followed by the match.
     matching_flows = [(key, value) for key, value in flows if would_match(key[3:], known)]
     known_bits = {field: _known_bit_mask(field, known) for field in known}
     clauses = defaultdict[tuple[int, int], list[_Clause]](list)
@@ -68,7 +71,7 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
         candidates.append(key)
         if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
             shadowing.add(key, open_matches)
-    return frozenset(key for key in candidates if not shadowing.takes(key))
+    return frozenset(key for key in candidates if not shadowing.is_shadowed(key))
 
 
 class _ShadowIndex:
@@ -78,23 +81,25 @@ class _ShadowIndex:
     """
 
     def __init__(self) -> None:
+        # {table: {shape: {values: highest priority}}}. A shape lists the (field, mask) pairs of a match.
         self._tables = defaultdict[int, dict[tuple[tuple[int, int], ...], dict[tuple[int, ...], int]]](dict)
 
-    def add(self, key: FlowKey, wants: FieldMatches) -> None:
-        fields = sorted(wants.items())
+    def add(self, key: FlowKey, matches: FieldMatches) -> None:
+        fields = sorted(matches.items())
         shape = tuple((field, mask) for field, (_, mask) in fields)
         highest = self._tables[table_id(key)].setdefault(shape, {})
         values = tuple(value for _, (value, _) in fields)
         highest[values] = max(priority(key), highest.get(values, 0))
 
-    def takes(self, key: FlowKey) -> bool:
+    def is_shadowed(self, key: FlowKey) -> bool:
         """Check whether a higher-priority flow matches every packet that this flow matches."""
         matches = _decode_match(key)
         for shape, highest in self._tables[table_id(key)].items():
             values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
-            if any(
+            shape_tests_more_bits = any(
                 mask & ~flow_mask for (_, mask), (_, flow_mask) in zip(shape, values_of_shape, strict=True)
-            ):
+            )
+            if shape_tests_more_bits:
                 continue
             values = tuple(value & mask for (_, mask), (value, _) in zip(shape, values_of_shape, strict=True))
             if highest.get(values, 0) > priority(key):
@@ -103,18 +108,18 @@ class _ShadowIndex:
 
 
 def _has_every_clause(clauses: list[_Clause]) -> bool:
-    return bool(clauses) and len({clause.number for clause in clauses}) >= clauses[0].of
+    return bool(clauses) and len({clause.number for clause in clauses}) >= clauses[0].clause_count
 
 
-def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
+def _satisfies_all_clauses(clauses: Iterable[_Clause], flow_priority: int, matches: FieldMatches) -> bool:
     """Check whether the given field values satisfy every clause of a conjunctive match.
 
-    `level` is the OpenFlow priority of the clauses to check.
+    `flow_priority` is the OpenFlow priority of the clauses to check.
     """
     met = {
-        clause_flow.number: clause_flow.of
+        clause_flow.number: clause_flow.clause_count
         for clause_flow in clauses
-        if clause_flow.priority == level and clause_flow.wants.items() <= wants.items()
+        if clause_flow.priority == flow_priority and clause_flow.matches.items() <= matches.items()
     }
     return bool(met) and len(met) == next(iter(met.values()))
 
@@ -127,12 +132,12 @@ def _decode_match(key: FlowKey) -> FieldMatches:
     return matches
 
 
-def _match_on_unknown_bits(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
+def _match_on_unknown_bits(matches: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
     """Remove the packet's known bits from a flow's match, and return the rest of the match.
 
     For example, if the packet is known to be TCP, 'tcp,reg0=5' becomes 'reg0=5'.
     """
-    open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
+    open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in matches.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
 

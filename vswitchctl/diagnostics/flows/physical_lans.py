@@ -25,7 +25,7 @@ class LanPaths:
         The function assumes that the LAN never floods unicast frames. It treats an unknown destination `mac`
         as an external machine.
         """
-        network = self._network(uplink, vid)
+        network = self._find_network(uplink, vid)
         lans: Mapping[str, str] = self._links.lans.get(network or "", {})
         if network is None or uplink not in lans:
             return
@@ -34,11 +34,12 @@ class LanPaths:
             paths = forwarding(self._topology, network, self._links)
             self._paths[network] = paths
         is_multicast = bool(int(mac[:2], 16) & 1)
-        target_switch = None if is_multicast else self._switch(network, mac, paths)
+        target_switch = None if is_multicast else self._find_switch(network, mac, paths)
         for peer_uplink, lan in lans.items():
             bridge = paths.attached.get(peer_uplink)
             if bridge is None or peer_uplink == uplink or lan != lans[uplink]:
                 continue
+            # The receiving bridge must have the target, or a way to it that does not lead back to the LAN.
             leads_to_target = target_switch is not None and (
                 bridge == target_switch
                 or paths.next_hop.get((bridge, target_switch), peer_uplink) != peer_uplink
@@ -53,16 +54,16 @@ class LanPaths:
         the frame's outside address belongs to an endpoint of the topology.
         """
         topology = self._topology
-        network = self._network(uplink, vid) or ""
+        network = self._find_network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())
-        hops = (
+        next_hop_macs = (
             topology.nat_hop_mac(name, route.via)
             for name in routers
             for route in topology.routers[name].routes
         )
         if fields.get("dl_dst") == topology.nat_host_mac(network):
             address = fields.get("nw_src")
-        elif fields.get("dl_dst", "") in hops:
+        elif fields.get("dl_dst", "") in next_hop_macs:
             address = fields.get("nw_dst")
         else:
             return []
@@ -73,7 +74,7 @@ class LanPaths:
                 return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff"))
         return []
 
-    def _network(self, uplink: str, vid: int | None) -> str | None:
+    def _find_network(self, uplink: str, vid: int | None) -> str | None:
         node = self._topology.nodes.get(uplink)
         if not isinstance(node, Uplink):
             return None
@@ -81,7 +82,7 @@ class LanPaths:
             return node.network
         return next((network for network, tag in node.trunk.items() if tag == vid), None)
 
-    def _switch(self, network: str, mac: str, paths: Forwarding) -> str | None:
+    def _find_switch(self, network: str, mac: str, paths: Forwarding) -> str | None:
         """Return the switch to which the endpoint with this MAC address is attached, or None."""
         for end, switch in paths.attached.items():
             if self._topology.interface(end) is not None and self._topology.endpoint_mac(end) == mac:

@@ -11,7 +11,13 @@ from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames, Scope
 from vswitchctl.diagnostics.flows.packet_hits import find_hit_flows
-from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields, oxm_fields, would_match
+from vswitchctl.diagnostics.flows.would_match import (
+    FIELD_ID_BITS,
+    KnownFields,
+    known_fields,
+    oxm_fields,
+    would_match,
+)
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.entity_id import EntityId
@@ -31,6 +37,7 @@ from vswitchctl.topology.similar_names import suggest_name
 
 Drift = Literal["", "missing", "differs", "stale"]
 
+# A flow's key holds the table (byte 0), the priority (bytes 1 and 2) and the match.
 FlowTest = Callable[[FlowKey, bytes], bool]
 """A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
 
@@ -201,8 +208,8 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
-    marks = {mark for rule, mark in rules if rule == number}
-    acls = {mark[:6] for _, mark in rules}
+    acl_rule_cookies = {encoded for rule, encoded in rules if rule == number}
+    acl_prefixes = {encoded[:6] for _, encoded in rules}
     # On a router, a rule number can refer to a route, a floating IP or a port forward.
     numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
     rule_bytes = {
@@ -211,7 +218,9 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         if not rule_id >> cookies.RULE_BITS
     }
     # An encoded flow begins with its cookie: 6 bytes for the owner, and 2 bytes for the rule.
-    return lambda key, value: value[:8] in marks or (value[6:8] in rule_bytes and value[:6] not in acls)
+    return lambda key, value: (
+        value[:8] in acl_rule_cookies or (value[6:8] in rule_bytes and value[:6] not in acl_prefixes)
+    )
 
 
 def _build_table_test(tables: frozenset[int]) -> FlowTest:
@@ -227,7 +236,7 @@ def _build_match_test(known: KnownFields) -> FlowTest:
 
 
 def _build_field_test(name: str) -> FlowTest:
-    wanted = FIELDS[name].header & ~0x1FF
+    wanted = FIELDS[name].header & FIELD_ID_BITS
     return lambda key, value: any(header == wanted for header, _, _ in oxm_fields(key[3:]))
 
 
@@ -246,9 +255,9 @@ def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
         return lambda key, value: value[:6] in owned
     loads = [_encode_load(NETWORK, tag) for tag in tags] + [_encode_load(OUT_PORT, port) for port in ports]
     registers = {
-        NETWORK.field.header & ~0x1FF: (NETWORK.mask, frozenset(tags)),
-        OUT_PORT.field.header & ~0x1FF: (OUT_PORT.mask, ports),
-        IN_PORT.header & ~0x1FF: (-1, ports),
+        NETWORK.field.header & FIELD_ID_BITS: (NETWORK.mask, frozenset(tags)),
+        OUT_PORT.field.header & FIELD_ID_BITS: (OUT_PORT.mask, ports),
+        IN_PORT.header & FIELD_ID_BITS: (-1, ports),
     }
 
     def test(key: FlowKey, value: bytes) -> bool:
@@ -323,6 +332,7 @@ def _build_sort_key(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[ob
 
 def _flow_position(match: FoundFlow) -> FlowPlace:
     key = match.flow.key
+    # Sort by bridge, table, descending priority and match.
     return match.bridge, key[0], -int.from_bytes(key[1:3], "big"), key[3:]
 
 
@@ -364,7 +374,7 @@ class FlowViewer:
         if cookies.is_learned(decoded.cookie):
             owner = self._learned_from(match.bridge, decoded.actions_text)
         packet_rate, byte_rate = rates(match, self.before)
-        action_description = self._does(match.bridge, decoded.actions_text)
+        action_description = self._describe_actions(match.bridge, decoded.actions_text)
         table = decoded.table_name
         words = f"{match_words(decoded.match_text, names)} → {action_description}"
         if self.names.bridges[match.bridge].controller:  # Our names for tables and registers do not apply.
@@ -394,7 +404,7 @@ class FlowViewer:
             drift=match.drift,
         ).at(match.flow.key[3:])
 
-    def _does(self, bridge: str, actions: str) -> str:
+    def _describe_actions(self, bridge: str, actions: str) -> str:
         """Describe actions in words. The result is cached, because many flows have the same actions."""
         key = bridge, actions
         if key not in self._words:

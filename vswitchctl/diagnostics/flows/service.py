@@ -39,6 +39,7 @@ class FlowService:
         self._store = store
         self._loop = loop
         self._reads = SharedFlowReader(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
+        # A weak reference to the last lookup tables, which are reused while a caller still holds them.
         self._names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
@@ -104,7 +105,7 @@ class FlowService:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
         dumps = {bridge: self._reads(bridge) for bridge in bridges} if query.source != "desired" else {}
 
-        def every() -> Iterator[FoundFlow]:
+        def matching_flows() -> Iterator[FoundFlow]:
             for bridge in bridges:
                 whole_tables = {
                     "observed": ((flow.key, flow.value) for flow in dumps.get(bridge, ())),
@@ -129,4 +130,4 @@ class FlowService:
                     if is_selected(flow.key, flow.value)
                 )
 
-        return every()
+        return matching_flows()

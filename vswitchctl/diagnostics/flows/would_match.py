@@ -60,6 +60,10 @@ VID_PRESENT = 0x1000
 """This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
 
+FIELD_ID_BITS = ~0x1FF
+"""These bits of an OXM header identify the field. The lowest nine hold the mask flag and the length."""
+
+
 class MaskedValue(NamedTuple):
     """A partly known field value. A bit of `value` is known if the same bit of `mask` is set."""
 
@@ -102,7 +106,7 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     if whole:
         _add_defaults(fields)
     return {
-        header & ~0x1FF: parts
+        header & FIELD_ID_BITS: parts
         for field, parts in fields.items()
         for header in (field.header, field.action_header)
     }
@@ -138,6 +142,7 @@ def _restrict_field(
     Raise UserError if the values contradict an earlier restriction.
     """
     former = fields.get(field, (MaskedValue(0, 0),))
+    # Combine each earlier value with each new value that agrees with it in the bits that both know.
     both = tuple(
         MaskedValue(a.value | b.value, a.mask | b.mask)
         for a in former
@@ -283,15 +288,16 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
         header = int.from_bytes(oxm[offset : offset + 4], "big")
         length = header & 0xFF
         offset += 4
+        # An experimenter field has a 4-byte vendor ID before its value.
         if header >> 16 == EXPERIMENTER:
             offset += 4
             length = max(0, length - 4)
         if header & HAS_MASK:
             half = offset + (length >> 1)
             mask = int.from_bytes(oxm[half : offset + length], "big")
-            yield header & ~0x1FF, int.from_bytes(oxm[offset:half], "big"), mask
+            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset:half], "big"), mask
         else:
-            yield header & ~0x1FF, int.from_bytes(oxm[offset : offset + length], "big"), -1
+            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset : offset + length], "big"), -1
         offset += length
 
 
@@ -299,6 +305,7 @@ def would_match(oxm: bytes, known: KnownFields) -> bool:
     """Check whether a flow's OXM-encoded match can match a packet with the `known` header values."""
     for field, value, mask in oxm_fields(oxm):
         parts = known.get(field)
+        # The flow cannot match if every possible value differs from it in a bit that both specify.
         if parts is not None and all((value ^ part.value) & mask & part.mask for part in parts):
             return False
     return True

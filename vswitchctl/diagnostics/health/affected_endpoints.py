@@ -46,10 +46,12 @@ class Endpoints:
                     Section.NODES.id(node),
                     Section.NETWORKS.id(interface.network),
                 )
+                # The empty entity stands for the whole topology.
                 for entity in ("", *owners):
                     self._by_entity[name, entity].add(endpoint)
 
     def on_hosts(self, hosts: Iterable[str], topology: str = "") -> set[Endpoint]:
+        # An endpoint with an empty host can be on any host.
         found = set[Endpoint]().union(*(self._by_host.get(host, ()) for host in {*hosts, ""}))
         return found & self._by_entity[topology, ""] if topology else found
 

@@ -71,16 +71,16 @@ def count_hidden_parts(views: Sequence[HealthView], intent: Intent) -> Counter[P
         for kind, number in _declared_parts(intent, host):
             declared[kind] += number
         hidden.update({kind: max(0, declared[kind] - reported[host, kind]) for kind in kinds})
-    return +hidden
+    return +hidden  # Unary plus removes the kinds whose count is 0.
 
 
 def _declared_parts(intent: Intent, host: str) -> Iterator[tuple[PartKind, int]]:
     """Yield the kinds and numbers of the parts that a host reports while all is well."""
-    own = {name: stored for name, stored in intent.items() if stored.concerns(host)}
+    topologies = {name: stored for name, stored in intent.items() if stored.concerns(host)}
     yield "switch", 1
-    if needs_libvirt(own):
+    if needs_libvirt(topologies):
         yield "libvirt", 1
-    for stored in own.values():
+    for stored in topologies.values():
         for uplink in layout_of(infrastructure(stored.topology), stored.home or host).uplinks.values():
             if uplink.host == host:
                 yield "bond" if uplink.node.bonded else "uplink", 1

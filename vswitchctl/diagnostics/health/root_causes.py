@@ -58,7 +58,8 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
     for cause, faults in sorted(faults_by_cause.items()):
         candidates = [_possible_causes(fault, cause, faults_by_cause, explanations) for fault in faults]
         if all(candidates):
-            explanations[cause] = candidates[0][0]
+            causes_of_first_fault = candidates[0]
+            explanations[cause] = causes_of_first_fault[0]
     return explanations
 
 

@@ -21,6 +21,7 @@ class Subject:
     def __init__(self, name: str, intent: Intent, hosts: Collection[str], endpoints: Endpoints) -> None:
         """Look up a name, which may have the prefix 'TOPOLOGY/'. Raise NotFound if nothing has it."""
         self._host = name if name in hosts else None
+        # Each object is a pair (topology, entity). An empty entity stands for the whole topology.
         self._objects: set[tuple[str, str]] = set()
         for topology, stored in intent.items():
             for text in {name, name.removeprefix(f"{topology}/")}:
@@ -28,10 +29,10 @@ class Subject:
         if name in intent:
             self._objects.add((name, ""))
         if self._host is None and not self._objects:
-            known = {word for stored in intent.values() for word, _ in _list_names(stored.topology)}
+            object_names = {word for stored in intent.values() for word, _ in _list_names(stored.topology)}
             raise NotFound(
                 f"there is no host, topology, network, router, node or endpoint '{name}'",
-                suggest_name(name, sorted({*hosts, *intent, *known}), "choose from"),
+                suggest_name(name, sorted({*hosts, *intent, *object_names}), "choose from"),
             )
         self._endpoints = endpoints.on_hosts([name]) if self._host else set()
         self._places = {name} if self._host else set()

@@ -66,6 +66,7 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
     bond = ovs.bonds.get(uplink.device_port)
     if bond is not None:
         return {member.name: LinkState.UP if member.up else LinkState.NO_CARRIER for member in bond.members}
+    # `ovs.down` omits a port that is up. It holds True for no carrier, and False for a missing device.
     state = {None: LinkState.UP, True: LinkState.NO_CARRIER, False: LinkState.MISSING}
     return dict.fromkeys(uplink.node.interfaces, state[ovs.down.get(uplink.device_port)])
 

@@ -67,13 +67,13 @@ class VmHistory(Watcher):
         # If a VM is already running when the daemon starts, assume that it booted long ago.
         is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
         now = -inf if is_first_reply else time.monotonic()
-        runs = []
+        running_nics = []
         for vm in domains.domains:
             if is_running(vm):
-                runs += [_nic_state(vm, nic) for nic in vm.interfaces]
-        self._started = {run: self._started.get(run, now) for run in runs}
+                running_nics += [_nic_state(vm, nic) for nic in vm.interfaces]
+        self._started = {nic_state: self._started.get(nic_state, now) for nic_state in running_nics}
         self._domains = domains
-        macs = {run.mac for run in runs} if self._former_addresses else set()
+        macs = {nic_state.mac for nic_state in running_nics} if self._former_addresses else set()
         self._former_addresses = {mac: old for mac, old in self._former_addresses.items() if mac in macs}
 
     def _record_reservations(self, before: Pass, after: Pass) -> None:

@@ -133,9 +133,8 @@ class InterfaceObserver:
 
     def _next_reload_batch(self, uuids: set[str]) -> set[str]:
         """Return the next batch of VMs to reload from libvirt, in round-robin order."""
-        self._reload_queue = deque(
-            dict.fromkeys(uuid for uuid in (*self._reload_queue, *uuids) if uuid in uuids)
-        )
+        still_queued = [uuid for uuid in self._reload_queue if uuid in uuids]
+        self._reload_queue = deque(dict.fromkeys((*still_queued, *uuids)))
         batch = list(self._reload_queue)[:MAX_VM_RELOADS]
         self._reload_queue.rotate(-len(batch))
         return set(batch)

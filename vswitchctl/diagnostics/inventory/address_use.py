@@ -44,14 +44,14 @@ def address_views(
 ) -> Iterator[AddressView]:
     """Yield the IP addresses that are in use or reserved, sorted by network and address."""
     topology = stored.topology
-    holdings = sorted(
+    uses = sorted(
         _list_address_uses(stored, routes, translations),
-        key=lambda holding: (holding.network, Span.of(holding.address)),
+        key=lambda use: (use.network, Span.of(use.address)),
     )
-    for number, holding in enumerate(holdings, 1):
-        index = index_subnets(topology.networks[holding.network].subnets)
-        position = next(iter(index.positions(*Span.of(holding.address))), None)
-        located = holding._replace(source=holding.source or stored.source(holding.entity))
+    for number, use in enumerate(uses, 1):
+        index = index_subnets(topology.networks[use.network].subnets)
+        position = next(iter(index.positions(*Span.of(use.address))), None)
+        located = use._replace(source=use.source or stored.source(use.entity))
         yield AddressView(
             topology=topology.name,
             number=number,
@@ -70,11 +70,12 @@ def subnet_views(
     topology = stored.topology
     used_spans = defaultdict[str, list[Span]](list)
     waiting_spans = defaultdict[str, list[Span]](list)
-    for holding in _list_address_uses(stored, routes, translations):
-        if holding.kind != "reserved":
-            used_spans[holding.network].append(Span.of(holding.address))
-        elif holding.mac:
-            waiting_spans[holding.network].append(Span.of(holding.address))
+    for use in _list_address_uses(stored, routes, translations):
+        if use.kind != "reserved":
+            used_spans[use.network].append(Span.of(use.address))
+        # A reservation with a MAC address waits for an absent NIC.
+        elif use.mac:
+            waiting_spans[use.network].append(Span.of(use.address))
     named_addresses = NamedAddresses(topology)
     for name, network in topology.networks.items():
         used = SpanSet(used_spans[name])
@@ -157,10 +158,10 @@ def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatVie
         for entry in translations
         if entry.outside and entry.address
     )
-    holdings: dict[_AddressUse, _AddressUse] = {}
-    for holding in chain(next_hops, translated):
-        holdings.setdefault(holding._replace(source=None), holding)
-    return holdings.values()
+    uses: dict[_AddressUse, _AddressUse] = {}
+    for use in chain(next_hops, translated):
+        uses.setdefault(use._replace(source=None), use)
+    return uses.values()
 
 
 def _reserved_addresses(stored: Stored) -> Iterator[_AddressUse]:
@@ -174,7 +175,14 @@ def _reserved_addresses(stored: Stored) -> Iterator[_AddressUse]:
     for reservation in usable_reservations(stored.reservations, stored.declared):
         for address in map(strip_prefix_length, reservation.addresses):
             if (reservation.network, address) not in in_use:
-                yield _AddressUse(reservation.network, address, "reserved", "", "absent NIC", reservation.mac)
+                yield _AddressUse(
+                    reservation.network,
+                    address,
+                    "reserved",
+                    entity="",
+                    holder="absent NIC",
+                    mac=reservation.mac,
+                )
 
 
 def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
@@ -194,7 +202,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
             assigned.add((network, address))
-            yield _AddressUse(network, address, kind, entity, end, mac, host, is_offered)
+            yield _AddressUse(network, address, kind, entity, holder=end, mac=mac, host=host, dhcp=is_offered)
         for address in _single_addresses(interface.allowed):
             yield _AddressUse(network, address, "allowed", entity, end, host=host)
     # Include the VM NICs that could not be connected, because their addresses stay allocated.

@@ -266,9 +266,11 @@ class DeclaredService:
         )
 
     def _each_local(self) -> list[Stored]:
+        """Return the topologies of this host, as far as the caller of the request may see them."""
         return list_caller_parts(self._here.read())
 
     def _each(self) -> list[Stored]:
+        """Return the topologies of all hosts, as far as the caller of the request may see them."""
         return list_caller_parts(self._declared.read())
 
 

@@ -103,7 +103,8 @@ class ObservedService(DeclaredService):
 
     def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
         """Read the Open vSwitch database. If a reconcile pass blocks the read, return the cached state."""
-        with self._loop.try_pause(-1 if last_state is None else PASS_TIMEOUT) as is_paused:
+        timeout = -1 if last_state is None else PASS_TIMEOUT  # Without a cached state, wait indefinitely.
+        with self._loop.try_pause(timeout) as is_paused:
             return self._loop.ovs.read() if is_paused or last_state is None else last_state
 
     def forget_host(self, name: str) -> None:

@@ -63,6 +63,7 @@ def tenant_views(topology: str, owned: Mapping[str, TenantObjects], states: Stat
     """Yield the API view of every tenant in a topology."""
     uncertain = states.uncertain(topology)
     for tenant, objects in owned.items():
+        # Look up only the objects that may be out of sync. None means that all of them may be.
         entities: Iterable[EntityId] = ()
         if uncertain is None:
             entities = objects.entities()

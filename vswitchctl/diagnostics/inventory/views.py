@@ -142,7 +142,10 @@ def _topology_status(stored: Stored, outcome: Outcome | None, stale: str) -> tup
         return Status.APPLYING, ""
     for status, reasons in ((Status.FAILED, outcome.failures), (Status.PENDING, outcome.pending)):
         if reasons:
-            owner, reason = min(reasons.items(), key=lambda item: (item[0].entity != "topology", item))
+            of_whole_topology = [
+                (owner, text) for owner, text in reasons.items() if owner.entity == "topology"
+            ]
+            owner, reason = min(of_whole_topology or reasons.items())
             suffix = f" (and {len(reasons) - 1} more)" if len(reasons) > 1 else ""
             return status, f"{owner.entity}: {reason}{suffix}"
     return Status.IN_SYNC, ""

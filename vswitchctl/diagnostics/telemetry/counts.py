@@ -161,12 +161,23 @@ def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleTr
             sums[number] = total_packets + packets, total_octets + octets
     for name, stored in sorted(intent.items()):
         rules = list(rules_of(stored.topology, stored.places))
-        denied = {last: sums.get(mark, (0, 0))[0] for last, mark in default_deny_cookies(rules).items()}
-        for acl, number, rule, mark in rules:
+        denied = {
+            last: sums.get(rule_cookie, (0, 0))[0]
+            for last, rule_cookie in default_deny_cookies(rules).items()
+        }
+        for acl, number, rule, rule_cookie in rules:
             tenant = tenants.acls.get((name, acl), "")
-            packets, octets = sums.get(mark, (0, 0))
+            packets, octets = sums.get(rule_cookie, (0, 0))
             yield RuleTraffic(
-                name, acl, number, rule.direction, rule.action, tenant, packets, octets, denied.get(mark, 0)
+                topology=name,
+                acl=acl,
+                number=number,
+                direction=rule.direction,
+                action=rule.action,
+                tenant=tenant,
+                packets=packets,
+                octets=octets,
+                unmatched=denied.get(rule_cookie, 0),
             )
 
 
@@ -188,6 +199,7 @@ def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[
 
     `counts` must hold the difference between two counter readings, not absolute values.
     """
+    # In a difference of two readings, `moment` is the time between them. Use the mean of all bridges.
     seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
     sums = _sum_rules(names, tenants, counts) if by == "rule" else _sum_ports(by, names, tenants, counts)
     views = [
@@ -224,9 +236,9 @@ def _sum_rules(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, 
 def _sum_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
     sums: dict[str, _Sum] = {}
     for counted in by_port(names, tenants, counts):
-        name, blank = _group(by, counted, names)
+        name, empty_sum = _group(by, counted, names)
         if name:
-            total = sums.setdefault(name, blank)
+            total = sums.setdefault(name, empty_sum)
             total.counts = add_port_counts(total.counts, counted.counts)
     if by == "tenant":
         for rule in by_rule(names.intent, tenants, counts):

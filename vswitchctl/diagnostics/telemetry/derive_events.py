@@ -103,7 +103,8 @@ def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs 
 
 def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
     yield from _bridge_events(previous.owned.bridges, current.owned.bridges)
-    keys = previous.ofports.keys() | current.ofports.keys() if previous.ofports != current.ofports else ()
+    have_ports_changed = previous.ofports != current.ofports
+    keys = (previous.ofports.keys() | current.ofports.keys()) if have_ports_changed else ()
     for key in sorted(keys):
         old = previous.ofports.get(key)
         new = current.ofports.get(key)

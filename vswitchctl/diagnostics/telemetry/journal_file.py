@@ -27,13 +27,13 @@ MAX_FILE_BYTES: Final = 2 << 20
 """A file that would exceed this size replaces the previous one, so the events need at most twice as much."""
 
 SAVE_INTERVAL: Final = 1.0
-"""The events of so many seconds are written together."""
+"""New events are collected for this many seconds, and then written together."""
 
 RETRY_INTERVAL: Final = 30.0
 
 _SAVED: Final = EventFilter(frozenset(SUBJECTS) - {EventKind.ACL_LOG.subject})
 _MARK: Final = re.compile(rb"saved ([0-9a-f]+) ([0-9]{1,18})\.")
-"""The final dot tells a complete mark from a torn one."""
+"""A mark is 'saved RUN_ID LAST_EVENT_NUMBER.'. A line that a crash has cut short lacks the final dot."""
 
 
 class JournalFile(Worker):

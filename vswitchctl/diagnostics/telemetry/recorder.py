@@ -56,7 +56,7 @@ class Recorder(Watcher):
         was_up = key not in self._down
         if spec is None or up == was_up:
             return
-        self._down ^= {key}
+        self._down ^= {key}  # Add the port if it went down, and remove it if it came up.
         kind = EventKind.PORT_UP if up else EventKind.PORT_DOWN
         message = f"port {port} of bridge {bridge} is up" if up else f"port {port} of bridge {bridge} is down"
         self.journal.record(NewEvent(kind, message, *spec.owner, {"bridge": bridge, "port": port}))

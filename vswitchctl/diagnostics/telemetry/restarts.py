@@ -21,12 +21,12 @@ class RestartEvents(Watcher):
     def __init__(self, read: Callable[[], tuple[Restart, ...]], journal: Journal) -> None:
         self._read = read
         self._journal = journal
-        self._told = max((restart.number for restart in read()), default=0)
+        self._last_recorded_number = max((restart.number for restart in read()), default=0)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        new = [restart for restart in self._read() if restart.number > self._told]
+        new = [restart for restart in self._read() if restart.number > self._last_recorded_number]
         if new:
-            self._told = new[-1].number
+            self._last_recorded_number = new[-1].number
             self._journal.record_all([_restart_event(restart) for restart in new])
 
     def problems(self) -> tuple[str, ...]:

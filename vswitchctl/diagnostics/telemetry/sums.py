@@ -22,10 +22,13 @@ from vswitchctl.model.state.counters import BridgeCounts
 
 _Labels = tuple[str, ...]
 
-_TENANT_FAMILIES = (
-    metric_families.TENANT_RX_PACKETS, metric_families.TENANT_TX_PACKETS, metric_families.TENANT_RX_BYTES,
-    metric_families.TENANT_TX_BYTES, metric_families.TENANT_DROPS,
-)  # fmt: skip
+_TENANT_TRAFFIC_FAMILIES = (
+    metric_families.TENANT_RX_PACKETS,
+    metric_families.TENANT_TX_PACKETS,
+    metric_families.TENANT_RX_BYTES,
+    metric_families.TENANT_TX_BYTES,
+)
+_TENANT_FAMILIES = (*_TENANT_TRAFFIC_FAMILIES, metric_families.TENANT_DROPS)
 
 
 class Sums:
@@ -75,7 +78,7 @@ class Sums:
 def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
     for topology, stored in names.intent.items():
         for tenant in stored.topology.tenants:
-            for family in _TENANT_FAMILIES[:-1]:
+            for family in _TENANT_TRAFFIC_FAMILIES:
                 yield family, (topology, tenant), 0.0
             for reason in ("acl", "port"):
                 yield metric_families.TENANT_DROPS, (topology, tenant, reason), 0.0

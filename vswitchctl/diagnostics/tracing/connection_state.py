@@ -97,15 +97,15 @@ def original_fields(connection: Connection, given: GivenConnection | None, state
     if given is not None and given.opened is not None:
         connection = given.opened
         state = ESTABLISHED
-    protocol, source, destination, first, second = connection
+    protocol, source, destination, source_port, destination_port = connection
     kind = "ct_ipv6" if ":" in source else "ct_nw"
     if "rpl" in state:
         source, destination = destination, source
         if protocol in ICMP_PROTOCOLS:
-            first = "8" if protocol == "1" else "128"
+            source_port = "8" if protocol == "1" else "128"  # The type of an echo request in ICMP or ICMPv6.
         else:
-            first, second = second, first
+            source_port, destination_port = destination_port, source_port
     return {
         "ct_nw_proto": protocol, f"{kind}_src": source, f"{kind}_dst": destination,
-        "ct_tp_src": first, "ct_tp_dst": second,
+        "ct_tp_src": source_port, "ct_tp_dst": destination_port,
     }  # fmt: skip

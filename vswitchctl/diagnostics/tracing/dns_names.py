@@ -36,7 +36,9 @@ def look_up_here(loop: LoopHandle, request: LookupRequest) -> LookupView:
         raise UserError(f"'{request.name}' is not a DNS name")
     if namespace is None or stored is None or request.network not in stored.topology.networks:
         raise NotFound(f"network '{request.network}' has no DNS service on host '{loop.host}'")
-    server = min(service_addresses(stored.topology, request.network), key=lambda one: one.address.version)
+    server = min(
+        service_addresses(stored.topology, request.network), key=lambda service: service.address.version
+    )
     code, addresses = look_up(namespace, str(server.address), name, request.version)
     return LookupView(code=code, addresses=tuple(addresses))
 

@@ -34,9 +34,9 @@ def with_forwarded_destination(
     if not address:
         return request
     protocol, port = protocol_and_port(request, headers)
-    for found in exits_on(source.stored, host):
-        if found.uplink == source.end and _forwards(found, ip_address(address), protocol, port):
-            return request.model_copy(update={"to": str(found.transits[0].router)})
+    for exit_ in exits_on(source.stored, host):
+        if exit_.uplink == source.end and _forwards(exit_, ip_address(address), protocol, port):
+            return request.model_copy(update={"to": str(exit_.transits[0].router)})
     return request
 
 
@@ -49,7 +49,7 @@ def follow_through_host(
     trace_inward: TraceInward,
 ) -> TraceView:
     """Add what the host does with a packet that has left a router. `arrived` has its headers at each end."""
-    way_out = next((found for found in find_exits(source.topology) if found.uplink in arrived), None)
+    way_out = next((exit_ for exit_ in find_exits(source.topology) if exit_.uplink in arrived), None)
     if not view.delivered:
         return view
     connection = Packet(arrived[way_out.uplink]).connection if way_out else None
@@ -61,19 +61,19 @@ def follow_through_host(
     is_here = way_out in exits_on(source.stored, host)
     exit_host = host if is_here else way_out.host or source.stored.home
     for stored in intent.values():
-        for found in exits_on(stored, exit_host):
-            is_forwarded = is_here and _forwards(found, address, protocol, int(port))
-            if not is_forwarded and not any(address in prefix for prefix in found.public):
+        for exit_ in exits_on(stored, exit_host):
+            is_forwarded = is_here and _forwards(exit_, address, protocol, int(port))
+            if not is_forwarded and not any(address in prefix for prefix in exit_.public):
                 continue
             if stored.topology.name != source.topology.name:
                 return _undecided(
                     view, "the host passes it to another topology, which the trace does not enter"
                 )
-            transit = next(one for one in found.transits if one.subnet.version == address.version)
+            transit = next(transit for transit in exit_.transits if transit.subnet.version == address.version)
             if is_forwarded or not any(ip_address(sender) in prefix for prefix in way_out.public):
                 sender = str(transit.host)
             destination = str(transit.router) if is_forwarded else destination
-            return _joined(view, trace_inward(found.uplink, sender, destination), found.router)
+            return _joined(view, trace_inward(exit_.uplink, sender, destination), exit_.router)
     reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
@@ -81,7 +81,7 @@ def follow_through_host(
 
 
 def _beyond_uplinks(view: TraceView, arrived: Mapping[str, dict[str, str]], source: Sender) -> TraceView:
-    """Leave a packet undecided that leaves the topology although its destination is inside."""
+    """Set the verdict to 'unknown' if a packet leaves the topology although its destination is inside."""
     topology = source.topology
     for end, fields in arrived.items():
         address = fields.get("nw_dst") or fields.get("ipv6_dst")
@@ -114,8 +114,8 @@ def _undecided(view: TraceView, reason: str) -> TraceView:
     )
 
 
-def _forwards(found: Exit, address: AnyAddress, protocol: str, port: int) -> bool:
-    return found.forwards(protocol, port) and find_exit_ways(found).is_forwarded(address, protocol, port)
+def _forwards(exit_: Exit, address: AnyAddress, protocol: str, port: int) -> bool:
+    return exit_.forwards(protocol, port) and find_exit_ways(exit_).is_forwarded(address, protocol, port)
 
 
 def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:

@@ -72,7 +72,7 @@ class Hosts:
         self._peers = peers
         self._read_all_topologies = whole
         self._lock = Lock()
-        self._known: set[tuple[str, str]] = set()
+        self._loaded_hosts: set[tuple[str, str]] = set()
         self._remote_host_by_bridge: dict[str, str] = {}
 
     @property
@@ -115,12 +115,12 @@ class Hosts:
             for command, *arguments in commands
         )
         body = SwitchCommands(commands=switch_commands).model_dump_json().encode()
-        (reply,) = self._asked(host, "/trace/switch", SwitchAnswers, body)
+        (reply,) = self._request_views(host, "/trace/switch", SwitchAnswers, body)
         return [UserError(answer.refused) if answer.refused else answer.text for answer in reply.answers]
 
     def look_up(self, host: str, request: LookupRequest) -> LookupView:
         """Ask a DNS service on another host. Raise NotFound, UserError or Unreachable."""
-        (reply,) = self._asked(host, "/trace/lookup", LookupView, request.model_dump_json().encode())
+        (reply,) = self._request_views(host, "/trace/lookup", LookupView, request.model_dump_json().encode())
         return reply
 
     def topology(self, name: str) -> Stored:
@@ -188,23 +188,25 @@ class Hosts:
             )
         topology = stored.topology.name
         host = node_host or stored.home
-        if (topology, host) not in self._known:
-            self._known.add((topology, host))
+        if (topology, host) not in self._loaded_hosts:
+            self._loaded_hosts.add((topology, host))
             self._load_host(topology, host)
         return self.names
 
     def _load_host(self, topology: str, host: str) -> None:
-        all_bridges = self._asked(host, "/bridges", BridgeView)
+        all_bridges = self._request_views(host, "/bridges", BridgeView)
         bridges = [view for view in all_bridges if view.topology == topology]
-        ports = [view for view in self._asked(host, "/ports", PortView) if view.topology == topology]
+        ports = [view for view in self._request_views(host, "/ports", PortView) if view.topology == topology]
         ovs_bridges = [view.model_copy(update={"host": host}) for view in bridges if view.kind == "bridge"]
         with self._lock:
             self.remote_bridges += ovs_bridges
-            self.controlled_bridges += [f"{one.topology}/{one.name}" for one in all_bridges if one.controlled]
+            self.controlled_bridges += [
+                f"{view.topology}/{view.name}" for view in all_bridges if view.controlled
+            ]
             self._remote_host_by_bridge |= {view.name: host for view in ovs_bridges}
             self.names = self.names.beside(build_host_names(bridges, ports))
 
-    def _asked(self, host: str, path: str, view: type[V], body: bytes = b"") -> list[V]:
+    def _request_views(self, host: str, path: str, view: type[V], body: bytes = b"") -> list[V]:
         if self._peers is None:
             raise UserError(
                 f"cannot follow the packet to host '{host}': this daemon does not know any other hosts"

@@ -112,7 +112,7 @@ class LiveService:
         return self._explain_drops(names, selection, empty_dump, self._read(names, selection, empty_dump))
 
     def _poll(
-        self, query: LiveQuery, selection: LiveFilter, look: PreviousDump
+        self, query: LiveQuery, selection: LiveFilter, previous_dump: PreviousDump
     ) -> Iterator[tuple[DroppedPacket, ...]]:
         end = time.monotonic() + query.timeout
         remaining = query.count
@@ -121,8 +121,8 @@ class LiveService:
             # Polling is necessary, because the datapath does not announce counter changes.
             threading.Event().wait(min(POLL_INTERVAL, seconds_left))
             names = self._flows.names()
-            grown = self._read(names, selection, look)
-            drops, left_out = self._explain_drops(names, selection, look, grown)
+            dropping_flows = self._read(names, selection, previous_dump)
+            drops, left_out = self._explain_drops(names, selection, previous_dump, dropping_flows)
             drops = drops[:remaining]
             if drops:
                 drops[0] = drops[0].model_copy(update={"left_out": left_out})
@@ -134,7 +134,9 @@ class LiveService:
     def _ports(self) -> Ports:
         return parse_ports(self._appctl("dpif/show"))
 
-    def _read(self, names: HostNames, selection: LiveFilter, look: PreviousDump) -> list[DroppingFlow]:
+    def _read(
+        self, names: HostNames, selection: LiveFilter, previous_dump: PreviousDump
+    ) -> list[DroppingFlow]:
         """Return the datapath flows that have dropped packets since the previous dump, busiest first."""
         flows = []
         for kind in sorted({spec.datapath_type for spec in names.bridges.values()}):
@@ -142,13 +144,14 @@ class LiveService:
                 threading.Event().wait(max(0.0, self._next_dump_time - time.monotonic()))
                 began = time.monotonic()
                 try:
-                    flows += look.new(kind, self._dump(kind, selection, look), began)
+                    flows += previous_dump.new(kind, self._dump(kind, selection, previous_dump), began)
                 finally:
                     ended = time.monotonic()
+                    # Pause for so long that the dump has taken only MAX_TIME_SHARE of the time.
                     self._next_dump_time = ended + (ended - began) * (1 / MAX_TIME_SHARE - 1)
-        return sorted(flows, key=lambda growth: -growth.packets)
+        return sorted(flows, key=lambda dropping: dropping.packets, reverse=True)
 
-    def _dump(self, kind: str, selection: LiveFilter, look: PreviousDump) -> Iterator[Megaflow]:
+    def _dump(self, kind: str, selection: LiveFilter, previous_dump: PreviousDump) -> Iterator[Megaflow]:
         size = parse_sizes(self._appctl("upcall/show")).get(kind, 0)
         large = size > MAX_FLOWS
         if large and not selection.narrow:
@@ -164,7 +167,7 @@ class LiveService:
             )
         if not size:
             return iter(())
-        text = selection.text(kind, look.ports, large=large)
+        text = selection.text(kind, previous_dump.ports, large=large)
         options = ["-m", "--no-names", f"{kind}@ovs-{kind}"]
         if text:
             options.append(f"filter={text}")
@@ -172,26 +175,30 @@ class LiveService:
         return (flow for flow in parse_flows(dump.split("\n")) if flow.drops)
 
     def _explain_drops(
-        self, names: HostNames, selection: LiveFilter, look: PreviousDump, grown: list[DroppingFlow]
+        self,
+        names: HostNames,
+        selection: LiveFilter,
+        previous_dump: PreviousDump,
+        dropping_flows: list[DroppingFlow],
     ) -> tuple[list[DroppedPacket], int]:
         judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
         left_out = 0
         traces = 0
-        for growth in grown:
+        for dropping in dropping_flows:
             if traces >= MAX_TRACES:
                 left_out += 1
                 continue
-            sender = look.place(names, growth, self._ports)
+            sender = previous_dump.place(names, dropping, self._ports)
             if sender is not None:
                 traces += 1
-                view = self._explain_drop(names, judge, selection, growth, sender)
+                view = self._explain_drop(names, judge, selection, dropping, sender)
                 if view is not None:
                     shown.append(view)
         return shown, left_out
 
     def _explain_drop(
-        self, names: HostNames, judge: Judge, selection: LiveFilter, growth: DroppingFlow, sender: Sender
+        self, names: HostNames, judge: Judge, selection: LiveFilter, dropping: DroppingFlow, sender: Sender
     ) -> DroppedPacket | None:
         """Explain why a datapath flow drops packets.
 
@@ -202,7 +209,7 @@ class LiveService:
         - The packets are replies to the probes of vswitchctl.
         - The OpenFlow tables have changed and now forward the packets.
         """
-        traced = self._trace_flow(growth)
+        traced = self._trace_flow(dropping)
         if (
             traced is None
             or traced.outputs
@@ -214,13 +221,13 @@ class LiveService:
         if traced.steps and traced.steps[-1].table == NAT_FRAGMENTS.id:
             # Ignore drops in the `nat_fragments` table, which only discards duplicate IP fragments.
             return None
-        fields = headers_of_drop(growth, traced)
+        fields = headers_of_drop(dropping, traced)
         tag = vlan_of(traced.flow)
         if tag:
             fields["dl_vlan"] = tag
         if not selection.fits(fields, sender):
             return None
-        walk = _build_walk(names, traced, growth, sender)
+        walk = _build_walk(names, traced, dropping, sender)
         last = walk.ends[0]
         decision = judge.judge(walk, Packet(fields), sender, "", Destination(frozenset(), anything=True))
         hop = judge.hop(walk.steps[last if decision.decided is None else decision.decided])
@@ -229,15 +236,15 @@ class LiveService:
             time=datetime.now(UTC), packet=flow_text(fields), entered=sender.end,
             topology=sender.topology.name, tenant=sender.tenant, bridge=hop.bridge, table=hop.table,
             verdict=decision.verdict, sentence=decision.sentence, entity=hop.entity, rule=hop.rule,
-            source=hop.source, packets=growth.total,
+            source=hop.source, packets=dropping.total,
             interface=Section.INTERFACES.name_of(zone_owner[0].entity) if zone_owner else "",
-            packets_per_second=round(growth.packets / growth.seconds, 2),
+            packets_per_second=round(dropping.packets / dropping.seconds, 2),
         )  # fmt: skip
 
-    def _trace_flow(self, growth: DroppingFlow) -> Traced | None:
-        key = _IPV6_TUPLE_PORTS.sub(r"\1tp_src=\2,tp_dst=", growth.flow.key)
+    def _trace_flow(self, dropping: DroppingFlow) -> Traced | None:
+        key = _IPV6_TUPLE_PORTS.sub(r"\1tp_src=\2,tp_dst=", dropping.flow.key)
         try:
-            traced = parse_trace(self._appctl("ofproto/trace", growth.kind, key))
+            traced = parse_trace(self._appctl("ofproto/trace", dropping.kind, key))
         except (UserError, ValueError):
             # The datapath flow may have expired since the dump, in which case it cannot be traced.
             return None
@@ -270,16 +277,16 @@ def is_reply_to_probe(traced: Traced) -> bool:
     return table == GATEWAY.id or fields.get("dl_src") == fields.get("dl_dst")
 
 
-def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
+def headers_of_drop(dropping: DroppingFlow, traced: Traced) -> Headers:
     """Return the headers of the packets that a datapath flow dropped.
 
     If only some bits of a header are known, the header has the form VALUE/MASK.
     """
     fields = {name: text for name, text in headers(traced.flow).items() if name not in _HIDDEN_FIELDS}
-    if growth.kind == "netdev":  # The userspace datapath reports complete header values, without masks.
+    if dropping.kind == "netdev":  # The userspace datapath reports complete header values, without masks.
         return fields
-    skipped = wildcarded(growth.flow.key)
-    masks = partly_masked(growth.flow.key)
+    skipped = wildcarded(dropping.flow.key)
+    masks = partly_masked(dropping.flow.key)
     return {
         name: f"{text}/{masks[name]}" if name in masks else text
         for name, text in fields.items()
@@ -287,16 +294,16 @@ def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
     }
 
 
-def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: Sender) -> Walk:
+def _build_walk(names: HostNames, traced: Traced, dropping: DroppingFlow, sender: Sender) -> Walk:
     """Build the path of a dropped packet from the output of `ofproto/trace`.
 
     The output always starts at the ingress bridge. That bridge name is wrong if the packet returned from
     conntrack on another bridge. This function uses the packet's conntrack zone to correct the name.
     """
-    zone = _parse_zone(traced.final) or growth.flow.zone
+    zone = _parse_zone(traced.final) or dropping.flow.zone
     steps = list(traced.steps)
     ingress_bridge = traced.steps[0].bridge
-    zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
+    zone_owner = names.guarded(sender.bridge, zone) if dropping.flow.resumed else None
     if zone_owner is not None:
         end = split_entity(zone_owner[0].entity).name
         with suppress(NotFound, UserError):  # Keep the bridge name if the endpoint is disconnected.
@@ -307,6 +314,7 @@ def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: 
                 steps[number] = step._replace(bridge=bridge)
     last = len(steps) - 1
     mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
+    # The path has no branches, so the parent of each step is the step before it.
     return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)
 
 
@@ -367,13 +375,13 @@ class PreviousDump:
         self.at[kind] = now
         return grown_flows
 
-    def place(self, names: HostNames, growth: DroppingFlow, ports: Callable[[], Ports]) -> Sender | None:
+    def place(self, names: HostNames, dropping: DroppingFlow, ports: Callable[[], Ports]) -> Sender | None:
         """Return the source of a datapath flow's packets, such as a VM interface or an uplink.
 
         The source is identified by the flow's ingress port. Return None if vswitchctl does not manage that
         port.
         """
-        key = growth.kind, growth.flow.port
+        key = dropping.kind, dropping.flow.port
         if key not in self.ports:
             self.ports = ports()
         bridge, device, number = self.ports.get(key, ("", "", 0))

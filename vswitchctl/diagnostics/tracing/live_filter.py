@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.packet_fields import (
     headers_to_known_fields,
     split_in_port,
 )
-from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields
+from vswitchctl.diagnostics.flows.would_match import FIELD_ID_BITS, KnownFields, known_fields
 from vswitchctl.diagnostics.tracing.entry import Sender, endpoint_on_other_host, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.packet import address_of
@@ -78,7 +78,7 @@ class LiveFilter:
 
     def _exact_value(self, field: f.Field) -> int | None:
         """Return the exact value that the query requires for a field, or None if there is no such value."""
-        parts = self._known.get(field.header & ~0x1FF, ())
+        parts = self._known.get(field.header & FIELD_ID_BITS, ())
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
     def _address_matches(self) -> list[str]:

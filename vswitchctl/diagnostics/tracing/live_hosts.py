@@ -81,6 +81,7 @@ def _parse_dropped_packet(host: str, line: str) -> DroppedPacket:
 
 def merge_streams(streams: Mapping[str, Batches], count: int | None) -> Batches:
     """Yield the dropped packets of all hosts as they arrive, and stop after `count` of them."""
+    # Each thread sends its batches, and finally an error, or None if its stream has ended normally.
     arrivals: queue.Queue[tuple[DroppedPacket, ...] | VswitchctlError | None] = queue.Queue()
     stop = threading.Event()
 

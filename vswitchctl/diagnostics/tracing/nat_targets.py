@@ -43,9 +43,9 @@ def find_traced_target(
         return targets[0]
 
     topology = source.topology
-    own = topology.routers.get(router_of(topology).get(source.network, ""))
-    owner = topology.routers.get(outer_owner(topology, address) or "")
-    if own and owner and own.outside not in (None, owner.outside):
+    source_router = topology.routers.get(router_of(topology).get(source.network, ""))
+    nat_router = topology.routers.get(outer_owner(topology, address) or "")
+    if source_router and nat_router and source_router.outside not in (None, nat_router.outside):
         return None  # The packet first leaves the topology through the uplink of its own router.
     protocol, port = protocol_and_port(request, headers)
     nat_target = find_nat_target(source.topology, address, protocol, port, ask_switch)

@@ -84,6 +84,7 @@ class Packet:
         fields |= {"dl_src": OUTSIDE_MAC if is_uplink else source.mac_of(address), "dl_dst": to_mac}
         # Remove the VLAN tag from the reply, because the replying endpoint may use a different VLAN.
         fields.pop("dl_vlan", None)
+        # 0 and 129 are the types of an echo reply.
         for name, reply_type in (("icmp_type", "0"), ("icmpv6_type", "129")):
             if name in fields:
                 fields[name] = reply_type
@@ -93,6 +94,7 @@ class Packet:
     def has_answer(self) -> bool:
         """Check whether the packet expects a reply, as TCP, UDP, SCTP and echo requests do."""
         kind = self.fields.get("icmp_type") or self.fields.get("icmpv6_type")
+        # 8 and 128 are the types of an echo request.
         return self.connection is not None and kind in (None, "8", "128")
 
     @property
@@ -201,7 +203,8 @@ def _static_next_hop(source: Sender, address: str) -> str:
         (ip_network(route.to), route.via) for route in node.routes if _is_in_own_subnet(source, route.via)
     ]
     matching = [(prefix.prefixlen, via) for prefix, via in routes if ip_address(address) in prefix]
-    return max(matching, key=lambda route: route[0], default=(0, ""))[1]
+    _, next_hop = max(matching, key=lambda route: route[0], default=(0, ""))
+    return next_hop
 
 
 def _is_in_own_subnet(endpoint: Sender, address: str) -> bool:
@@ -321,8 +324,8 @@ def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: 
     if protocol_word(headers) == "arp":
         sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
         return {"dl_src": source.mac, "dl_dst": BROADCAST} | sender | headers
-    version, addresses, peer = _choose_addresses(request, headers, source, to)
-    fields = _build_ip_headers(request, headers, version, {"src": addresses, "dst": peer})
+    version, source_address, peer = _choose_addresses(request, headers, source, to)
+    fields = _build_ip_headers(request, headers, version, {"src": source_address, "dst": peer})
     fields["dl_src"] = source.mac
     if "dl_dst" not in headers:
         fields["dl_dst"] = next_mac(source, peer, to)

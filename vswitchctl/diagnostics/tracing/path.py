@@ -118,6 +118,13 @@ class TraceCutOff(UserError):
 
 
 class _PendingTrace(NamedTuple):
+    """A run of `ofproto/trace` that is still to be made.
+
+    - `table` is the table in which the packet continues, or None if it enters through a port.
+    - `after` is the index of the preceding step, or -1 for the first run.
+    - `only_if_translated` discards the run unless the bridge applies NAT to the packet.
+    """
+
     bridge: str
     flow: str
     table: int | None
@@ -148,11 +155,12 @@ class Walker:
         self._names = names
         self._packet = packet
         self._zone_states = remembered
-        self._told = told
+        self._given_connection = told
         self._cross = cross
         self._translations = translations
         self._walk = Walk()
         self._pending: deque[_PendingTrace] = deque()
+        # The arrival at an uplink, which counts only if no remote gateway applies NAT to the packet.
         self._untranslated: tuple[str, Exit, dict[str, str]] | None = None
 
     def from_port(self, bridge: str, port: int) -> Walk:
@@ -177,15 +185,15 @@ class Walker:
         output.
         """
         fields = {**self._packet.fields, "in_port": str(port)}
-        self._pending.append(_PendingTrace(bridge, flow_text(fields), None, -1))
+        self._pending.append(_PendingTrace(bridge, flow_text(fields), table=None, after=-1))
         traces = 0
         # Recompute the limit in each iteration, because reaching another host adds more ports.
         while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
             traces += 1
-            todo = self._pending.popleft()
-            self._reject_remote_switch(todo.bridge)
-            text = yield _build_trace_command(todo)
-            self._process_trace(todo, text)
+            pending = self._pending.popleft()
+            self._reject_remote_switch(pending.bridge)
+            text = yield _build_trace_command(pending)
+            self._process_trace(pending, text)
         self._walk.is_cut_off = bool(self._pending)
         if self._untranslated is not None:
             self._walk.arrive(*self._untranslated)
@@ -202,30 +210,30 @@ class Walker:
                 f"on the remote switch, run: ovs-appctl ofproto/trace {bridge} ...",
             )
 
-    def _process_trace(self, todo: _PendingTrace, text: str) -> None:
+    def _process_trace(self, pending: _PendingTrace, text: str) -> None:
         try:
             traced = parse_trace(text)
         except ValueError as error:
             raise Unreachable(f"cannot parse the trace output of Open vSwitch: {error}") from error
-        if todo.only_if_translated:
+        if pending.only_if_translated:
             if not any(fork.table in TRANSLATED_TABLES for fork in traced.forks):
                 return  # Skip a standby NAT gateway, because real frames go only to the active gateway.
             self._untranslated = None
         offset = len(self._walk.steps)
         self._walk.commits |= traced.commits
-        if todo.crossing is not None:
-            self._walk.crossings[offset] = todo.crossing
+        if pending.crossing is not None:
+            self._walk.crossings[offset] = pending.crossing
         if traced.measured is not None:
-            self._append_steps(traced.steps[: traced.measured.step + 1], todo.after)
-            self._resume_after_mtu_check(traced, traced.measured, todo.bridge, offset)
+            self._append_steps(traced.steps[: traced.measured.step + 1], pending.after)
+            self._resume_after_mtu_check(traced, traced.measured, pending.bridge, offset)
             return
-        self._append_steps(traced.steps, todo.after)
+        self._append_steps(traced.steps, pending.after)
         for fork in traced.forks:
             self._resume(fork, offset)
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
             self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
         continues = [self._follow_output(output, traced, offset) for output in traced.outputs]
-        continues.append(self._follow_unresolved(traced, todo.bridge))
+        continues.append(self._follow_unresolved(traced, pending.bridge))
         if traced.mirror_port:
             self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
         if not traced.forks and not any(continues) and traced.steps:
@@ -326,7 +334,7 @@ class Walker:
         if end not in self._names.bridges or end in self._names.controlled:
             self._walk.arrive(end, exit_, fields)
             return True
-        peer = self._across(output, end)
+        peer = self._find_peer_port(output, end)
         if peer is not None:
             vid = 0 if output.vid is None else VID_PRESENT | output.vid
             fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
@@ -360,18 +368,25 @@ class Walker:
             for (port_bridge, port), end in self._names.behind.items():
                 if port_bridge != bridge or end != peer_uplink:
                     continue
-                tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
+                tag = hex(0 if output.vid is None else VID_PRESENT | output.vid)
                 flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
                 crossing = Crossing(exit_, bridge, port)
                 self._pending.append(
-                    _PendingTrace(bridge, flow, None, exit_.step, crossing, bool(translators))
+                    _PendingTrace(
+                        bridge,
+                        flow,
+                        table=None,
+                        after=exit_.step,
+                        crossing=crossing,
+                        only_if_translated=bool(translators),
+                    )
                 )
         if not has_receiver:
             return False
         is_multicast = int(mac[:2], 16) & 1
         return not is_multicast
 
-    def _across(self, output: Output, end: str) -> int | None:
+    def _find_peer_port(self, output: Output, end: str) -> int | None:
         """Return the number of the port at which the packet enters the next bridge.
 
         Return None for a patch port, because `ofproto/trace` follows patch ports by itself.
@@ -408,10 +423,10 @@ class Walker:
                 self._packet = replace(
                     self._packet, fields=apply_translation(self._packet.fields, translation)
                 )
-                tracked["ct_state"] += f"|{translation.side[0]}nat"
+                tracked["ct_state"] += "|snat" if translation.side == "src" else "|dnat"
         connection = self._packet.connection
         if lookup.state != UNTRACKED and connection is not None:
-            tracked |= original_fields(connection, self._told, lookup.state)
+            tracked |= original_fields(connection, self._given_connection, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
         self._pending.append(_PendingTrace(fork.bridge, flow, fork.table, offset + fork.step))
 
@@ -438,7 +453,9 @@ class Walker:
             return ConntrackLookup(zone, UNTRACKED, 0, known=False)
         if zone in self._zone_states:
             return ConntrackLookup(zone, *self._zone_states[zone], known=False)
-        return look_up_connection(connection, self._told, zone, lambda: self._dump_conntrack(fork, zone))
+        return look_up_connection(
+            connection, self._given_connection, zone, lambda: self._dump_conntrack(fork, zone)
+        )
 
     def _dump_conntrack(self, fork: Fork, zone: int) -> list[str]:
         """Return the lines that dpctl/dump-conntrack prints for a zone."""
@@ -449,7 +466,7 @@ class Walker:
         return dump.splitlines()
 
 
-def _build_trace_command(todo: _PendingTrace) -> Command:
-    if todo.table is None:
-        return "ofproto/trace", todo.bridge, todo.flow
-    return "ofproto/trace-packet-out", todo.bridge, todo.flow, f"resubmit(,{todo.table})"
+def _build_trace_command(pending: _PendingTrace) -> Command:
+    if pending.table is None:
+        return "ofproto/trace", pending.bridge, pending.flow
+    return "ofproto/trace-packet-out", pending.bridge, pending.flow, f"resubmit(,{pending.table})"

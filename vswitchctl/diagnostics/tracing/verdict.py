@@ -79,7 +79,8 @@ class Judge(FlowOrigins):
         `to` is the destination's name for display.
         """
         reached_ends = walk.reached.keys()
-        reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
+        other_ends = reached_ends - {source.end, source.via}
+        reached = other_ends if goal.anything else (reached_ends & goal.wanted)
         handed_over = reached_ends & self.names.controlled
         if handed_over and reached <= handed_over:
             bridge = min(handed_over)
@@ -100,12 +101,15 @@ class Judge(FlowOrigins):
         if walk.unfollowed:
             sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
             return Decision("unknown", sentence, min(walk.unfollowed))
-        return self._missed(walk, packet, source, to, goal)
+        return self._explain_miss(walk, packet, source, to, goal)
 
-    def _missed(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
+    def _explain_miss(
+        self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination
+    ) -> Decision:
         """Explain what happens to a packet that is known not to reach its destination."""
         if source.end in walk.reached or (source.via and source.via in walk.reached):
-            step = walk.reached.get(source.end, walk.reached.get(source.via, 0))
+            receiver = source.end if source.end in walk.reached else source.via
+            step = walk.reached[receiver]
             if not goal.end:
                 return Decision("answered", f"the switch itself replies to {source.end}", step)
             return Decision(
@@ -120,7 +124,7 @@ class Judge(FlowOrigins):
             if bridge not in self.names.bridges:
                 sentence = f"dropped on bridge {bridge}, which vswitchctl does not manage"
                 return Decision("dropped", sentence, last, reason="vswitchctl does not manage this bridge")
-            decision = self._ended(walk, last, packet, source)
+            decision = self._explain_drop(walk, last, packet, source)
             return decision._replace(sentence=prefix + decision.sentence)
         receivers = ", ".join(map(describe_endpoint, sorted(walk.reached)))
         sentence = (
@@ -172,7 +176,7 @@ class Judge(FlowOrigins):
             return Decision("delivered", with_unresolved(sentence, walk), number)
         return Decision("delivered", with_unresolved(sentence, walk), None)
 
-    def _ended(self, walk: Walk, last: int, packet: Packet, source: Sender) -> Decision:
+    def _explain_drop(self, walk: Walk, last: int, packet: Packet, source: Sender) -> Decision:
         step = walk.steps[last]
         if last in walk.mirror_ports:
             return Decision("dropped", _mirror_sentence(walk.mirror_ports[last], step.bridge), None)

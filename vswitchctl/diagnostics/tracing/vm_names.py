@@ -28,6 +28,7 @@ def unknown_vm(intent: Intent, text: str) -> NotFound | None:
     Return None if the network itself does not exist.
     """
     parts = text.split("/") if "/" in text else ["", ""]
+    # `topology` is a list, which is empty if the text does not name a topology.
     *topology, network, domain_name = parts
     if not topology and network in intent:
         return None

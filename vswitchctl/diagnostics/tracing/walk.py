@@ -54,6 +54,8 @@ class Walk:
     - `before` gives the parent of each step, or -1 for the first step.
     - `ends` lists the steps at which the packet stops inside a bridge.
     - `reached` maps each receiver to the step that delivered the packet.
+    - `arrived` maps each receiver to the headers with which the packet arrives.
+    - `asked` lists the conntrack lookups, and `commits` the zones in which the connection is committed.
     - `crossings` maps the first step on a new bridge to the hop that led there.
     - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
@@ -128,5 +130,5 @@ def _register_uses(text: str) -> Iterator[tuple[str, int, int]]:
     for value, name, first, last in _LOAD.findall(text):
         low = int(first or 0)
         high = int(last or first or 31)
-        mask_of_range = (2 << high) - (1 << low)
+        mask_of_range = (1 << (high + 1)) - (1 << low)
         yield name, int(value, 0) << low, mask_of_range

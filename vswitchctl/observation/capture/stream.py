@@ -36,7 +36,7 @@ class CaptureStream:
         self.is_closed = False
         self.stopping = threading.Event()
         """Set this event to end the capture. The client still receives the remaining packets."""
-        self._count = request.count
+        self._packet_limit = request.count
         self._changed = threading.Condition()
         self._pcap = bytearray(build_file_header(request.snaplen))
         self._notes: list[str] = []
@@ -48,16 +48,16 @@ class CaptureStream:
     def add_packets(self, records: list[bytes]) -> None:
         """Append pcap records, and end the capture if it has the requested number of packets."""
         with self._changed:
-            if self.packets == self._count:
+            if self.packets == self._packet_limit:
                 return
             if len(self._pcap) >= MAX_BUFFER_BYTES:
                 self.dropped += len(records)
                 self.warn("packets are missing, because the client reads them more slowly than they arrive")
                 return
-            records = records if self._count is None else records[: self._count - self.packets]
+            records = records if self._packet_limit is None else records[: self._packet_limit - self.packets]
             self._pcap += b"".join(records)
             self.packets += len(records)
-            if self.packets == self._count:
+            if self.packets == self._packet_limit:
                 self.stopping.set()
             self._changed.notify_all()
 
@@ -65,7 +65,8 @@ class CaptureStream:
         """Count packets that a host has lost."""
         with self._changed:
             # The first packets always fit into the ring buffer, so a short capture has lost only later ones.
-            if count and not (self.packets == self._count and self.packets <= MIN_RING_PACKETS):
+            is_short_and_finished = self.packets == self._packet_limit and self.packets <= MIN_RING_PACKETS
+            if count and not is_short_and_finished:
                 self.dropped += count
                 self.is_complete = False
 
