@@ -64,9 +64,10 @@ class Client:
             raise UserError(
                 "the client needs either a socket, or a URL with a token", "give only one of them"
             )
-        self._missing: dict[str, str] = {}
+        # The command line's client adds each host that is missing from a reply, with the reason.
+        self._unreachable_hosts: dict[str, str] = {}
         self._cleanup = ExitStack()
-        self._api = self._cleanup.enter_context(command_line.Client(daemon, missing=self._missing))
+        self._api = self._cleanup.enter_context(command_line.Client(daemon, missing=self._unreachable_hosts))
 
     def __enter__(self) -> Self:
         return self
@@ -147,10 +148,10 @@ class Client:
     @contextmanager
     def _all_hosts(self) -> Iterator[None]:
         """Raise Unreachable instead of returning a result that lacks a host."""
-        self._missing.clear()
+        self._unreachable_hosts.clear()
         yield
-        if self._missing:
-            reasons = "; ".join(f"{host}: {reason}" for host, reason in self._missing.items())
+        if self._unreachable_hosts:
+            reasons = "; ".join(f"{host}: {reason}" for host, reason in self._unreachable_hosts.items())
             raise Unreachable(f"some hosts did not reply ({reasons})", "run: vswitchctl status")
 
 

@@ -84,13 +84,13 @@ class HttpResponse(Protocol):
     def content(self) -> bytes: ...
 
 
-def error_from_response(answer: HttpResponse) -> VswitchctlError:
+def error_from_response(response: HttpResponse) -> VswitchctlError:
     """Convert an HTTP error response that contains a problem document into an exception."""
     try:
-        problem = Problem.model_validate_json(answer.content)
+        problem = Problem.model_validate_json(response.content)
     except ValidationError:
         return InternalError(
-            f"the daemon replied with HTTP status {answer.status_code} and gave no reason",
+            f"the daemon replied with HTTP status {response.status_code} and gave no reason",
             "see the log of the daemon",
         )
     return error_from_problem(problem)
@@ -109,7 +109,9 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
     # A valid request can time out on an overloaded daemon, so the client may retry (RFC 9110, 15.5.9).
     if problem.status == 408:
         return RetryableError(message, problem.remedy)
-    return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)
+    fallback_class = UserError if problem.status < 500 else InternalError
+    error_class = _ERRORS.get(kind, fallback_class)
+    return error_class(message, problem.remedy)
 
 
 def _parse_finding(item: dict[str, Any]) -> object:
@@ -122,15 +124,16 @@ def _parse_finding(item: dict[str, Any]) -> object:
         return item.get("message", item)
 
 
+# Each entry is a JSON string with an optional reason, for example: "hv2";reason="the request timed out"
 _UNREACHABLE_HOST_PATTERN = re.compile(r'("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?')
 
 
-def unreachable_hosts(answer: HttpResponse) -> dict[str, str]:
+def unreachable_hosts(response: HttpResponse) -> dict[str, str]:
     """Parse the Unreachable-Hosts header, which names the hosts whose data is missing from a response.
 
     The result maps each host to the reason, or to an empty string if the header gives no reason.
     """
-    matches = _UNREACHABLE_HOST_PATTERN.findall(answer.headers.get(UNREACHABLE_HOSTS_HEADER, ""))
+    matches = _UNREACHABLE_HOST_PATTERN.findall(response.headers.get(UNREACHABLE_HOSTS_HEADER, ""))
     return {json.loads(host): json.loads(reason or '""') for host, reason in matches}
 
 

@@ -97,7 +97,8 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
         )
     missing = [address for address in unreachable if address not in listening]
     if missing:
-        spare = (len(cluster.members) - 1) // 2 - len(unreachable)
+        survivable_failures = (len(cluster.members) - 1) // 2
+        spare = survivable_failures - len(unreachable)
         tolerance = (
             f"If more than {spare} of the remaining members fail, the database cluster stops accepting writes"
             if spare

@@ -43,8 +43,8 @@ def is_host_alive(peers: Peers, host: str) -> bool:
 
 def is_host_silent(peers: Peers, host: str) -> bool:
     """Check whether a host should reply and does not. A host without `peer_listen` cannot be asked."""
-    known = peers.registered().get(host)
-    return known is None or (bool(known.address) and not is_host_alive(peers, host))
+    registration = peers.registered().get(host)
+    return registration is None or (bool(registration.address) and not is_host_alive(peers, host))
 
 
 def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:

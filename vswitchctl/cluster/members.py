@@ -82,7 +82,7 @@ class Cluster:
                     "cannot recover the cluster: this host is not a member of a cluster", "omit --recover"
                 )
             self._server.check_place(listen_address, first=True)
-            saved_file = self._replace(
+            saved_file = self._replace_file(
                 lambda draft, old: _create_cluster_file(draft, old, listen_address), "before-cluster"
             )
             grant_roles(self._server.remote)
@@ -108,7 +108,7 @@ class Cluster:
                 self._check_no_topologies()
             self._server.check_place(listen_address)
             check_reachable(members)
-            saved_file = self._replace(
+            saved_file = self._replace_file(
                 lambda draft, _: _create_joining_file(draft, listen_address, members), "before-cluster"
             )
             self._server.upgrade_schema()
@@ -157,7 +157,7 @@ class Cluster:
                     "run the command on a host that is a member of a cluster",
                 )
             if len(view.members) == 1:
-                self._replace(write_standalone, "cluster").unlink()
+                self._replace_file(write_standalone, "cluster").unlink()
                 return None
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
@@ -208,7 +208,7 @@ class Cluster:
         replies.
         """
         if not self.here:
-            return self._remote()
+            return self._remote_status()
         self._server.check_exists()
         try:
             server = self._server.says("connected", "schema")
@@ -261,7 +261,7 @@ class Cluster:
             except UserError as error:
                 raise Unreachable(error.message, error.remedy) from error
 
-    def _remote(self) -> ClusterView:
+    def _remote_status(self) -> ClusterView:
         identity = Identity(self._settings.pki_dir)
         try:
             with identity.shown():
@@ -320,7 +320,7 @@ class Cluster:
                 ),
             )
 
-    def _replace(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
+    def _replace_file(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
         """Restart the database server with a new database file, and roll back if an error occurs.
 
         The callback `make(new_path, old_path)` creates the new file. The old file, if there is one, becomes a
@@ -347,19 +347,19 @@ class Cluster:
         self._server.left_file.unlink(missing_ok=True)
         return saved_file
 
-    def _undo(self, kept: Path, ran: bool) -> None:
+    def _undo(self, saved_file: Path, was_running: bool) -> None:
         """Restore the old database file after an attempt to replace it has failed.
 
-        `kept` is the path of the backup. Do nothing if this host has already joined the cluster.
+        `saved_file` is the path of the backup. Do nothing if this host has already joined the cluster.
         """
         if self._server.daemon.pid is not None:
             if self.raft_status().state != JOINING:
                 return
             self._server.down()
             self._server.file.unlink()
-        if kept.exists():
-            kept.replace(self._server.file)
-        if ran:
+        if saved_file.exists():
+            saved_file.replace(self._server.file)
+        if was_running:
             self._server.up()
 
     def _wait_connected(self) -> None:
@@ -392,14 +392,14 @@ class Cluster:
                     ),
                 )
 
-    def _remove_old_member(self, place: ServerAddress) -> None:
+    def _remove_old_member(self, listen_address: ServerAddress) -> None:
         """Remove this host's old entry from the Raft member list after the host rejoins the cluster.
 
         Otherwise, the host would count twice when the quorum is calculated. Raises Unreachable if the removal
         times out.
         """
         for member in self.status().members:
-            if not member.here and _has_address(member, str(place)):
+            if not member.here and _has_address(member, str(listen_address)):
                 self._kick(member)
 
     def _kick(self, member: MemberView) -> None:
@@ -456,7 +456,7 @@ def _removal_timeout_error(member: str) -> Unreachable:
     )
 
 
-def _create_cluster_file(draft: Path, old: Path, place: ServerAddress) -> None:
+def _create_cluster_file(draft: Path, old: Path, listen_address: ServerAddress) -> None:
     """Create the database file for the first server of a new cluster.
 
     `draft` is the path of the new file. The data comes from the existing database file `old`, which can be
@@ -468,14 +468,14 @@ def _create_cluster_file(draft: Path, old: Path, place: ServerAddress) -> None:
         standalone.unlink(missing_ok=True)
         write_standalone(standalone, old)
         prepare_database(standalone, schema_file())
-    run_tool("create-cluster", str(draft), str(standalone), str(place))
+    run_tool("create-cluster", str(draft), str(standalone), str(listen_address))
     if standalone != old:
         for temporary_file in standalone.parent.glob(f"{standalone.name}*"):
             temporary_file.unlink()
 
 
-def _create_joining_file(draft: Path, place: ServerAddress, others: Sequence[ServerAddress]) -> None:
-    run_tool("join-cluster", str(draft), DATABASE, str(place), *map(str, others))
+def _create_joining_file(draft: Path, listen_address: ServerAddress, others: Sequence[ServerAddress]) -> None:
+    run_tool("join-cluster", str(draft), DATABASE, str(listen_address), *map(str, others))
 
 
 def check_reachable(members: Sequence[ServerAddress]) -> None:

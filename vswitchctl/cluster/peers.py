@@ -80,7 +80,7 @@ MAX_CONCURRENT_REQUESTS = 64
 """At most this many requests run concurrently, and as many again for viewers. Each uses one thread."""
 
 MAX_VIEWER_CONNECTIONS = {True: 36, False: 4}
-"""All viewers together may have this many small and large requests under way to one host.
+"""All viewers together may have this many small (True) and large (False) requests under way to one host.
 
 A host accepts 64 connections from another host by default, and the rest is for operators and for the daemon.
 """
@@ -162,7 +162,7 @@ class Peers:
         """
         return self._addressed()
 
-    def ask_all(self, question: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
+    def ask_all(self, peer_request: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
         """Send the same request to several hosts in parallel, by default to all remote hosts.
 
         Raises Unreachable if the host names cannot be read from the database.
@@ -171,22 +171,22 @@ class Peers:
         recipients = read_hosts().keys() - {self.host} if hosts is None else hosts
         threads = self._viewer_threads if acts_for_viewer() else self._threads
         return {
-            host: threads.submit(copy_context().run, self._ask, host, question, read_hosts)
+            host: threads.submit(copy_context().run, self._ask, host, peer_request, read_hosts)
             for host in sorted(recipients)
         }
 
-    def ask(self, host: str, question: PeerRequest) -> Reply:
+    def ask(self, host: str, peer_request: PeerRequest) -> Reply:
         """Request a list, such as a list of flows, from a remote host and read the whole reply.
 
         Raises Unreachable, or the error that the remote daemon reports.
         """
-        return self._ask(host, question, self._addressed)
+        return self._ask(host, peer_request, self._addressed)
 
     def _ask(
-        self, host: str, question: PeerRequest, read_hosts: Callable[[], Mapping[str, StoredHost]]
+        self, host: str, peer_request: PeerRequest, read_hosts: Callable[[], Mapping[str, StoredHost]]
     ) -> Reply:
-        deadline = time.monotonic() + LIST_TIMEOUT + question.seconds
-        response = self._open(host, self._address(host, read_hosts()), question)
+        deadline = time.monotonic() + LIST_TIMEOUT + peer_request.seconds
+        response = self._open(host, self._address(host, read_hosts()), peer_request)
         try:
             if response.is_error:
                 raise error_from_response(_read_error(response))
@@ -207,30 +207,30 @@ class Peers:
             cast(IO[bytes], gzip.open(content)) if is_compressed else content, _next_page_cursor(response)
         )
 
-    def open(self, host: str, question: PeerRequest) -> httpx.Response:
+    def open(self, host: str, peer_request: PeerRequest) -> httpx.Response:
         """Send a request and return the response as a stream, which the caller must close.
 
         Raises NotFound or Unreachable.
         """
-        return self._open(host, self._address(host, self._addressed()), question)
+        return self._open(host, self._address(host, self._addressed()), peer_request)
 
-    def _open(self, host: str, address: str, question: PeerRequest) -> httpx.Response:
-        headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **question.headers}
-        if question.tenant:
-            headers[TENANT_HEADER] = question.tenant
+    def _open(self, host: str, address: str, peer_request: PeerRequest) -> httpx.Response:
+        headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **peer_request.headers}
+        if peer_request.tenant:
+            headers[TENANT_HEADER] = peer_request.tenant
         caller = CALLER.get()
         if caller is not None:
             headers[ORIGIN_HEADER] = f"{caller.user[0].value} {caller.user[1]}".strip()
-        query = [(name, value) for name, value in question.query if name != "host"]
+        query = [(name, value) for name, value in peer_request.query if name != "host"]
         try:
             http = self._http()
             request = http.build_request(
-                question.method,
-                f"https://{address}{question.path}",
+                peer_request.method,
+                f"https://{address}{peer_request.path}",
                 params=[*query, ("host", host)],
                 headers=headers,
-                content=question.content or None,
-                timeout=httpx.Timeout(question.seconds, connect=CONNECT_TIMEOUT),
+                content=peer_request.content or None,
+                timeout=httpx.Timeout(peer_request.seconds, connect=CONNECT_TIMEOUT),
                 # The certificate is verified against the host name instead of the IP address.
                 extensions={"sni_hostname": host},
             )
@@ -326,8 +326,8 @@ class Transport(httpx.BaseTransport):
         return pool.handle_request(request)
 
     def _create_pool(self, is_small: bool, for_viewers: bool) -> httpx.HTTPTransport:
-        most = MAX_VIEWER_CONNECTIONS[is_small] if for_viewers else None
-        limits = httpx.Limits(max_connections=most, keepalive_expiry=IDLE_TIMEOUT)
+        max_connections = MAX_VIEWER_CONNECTIONS[is_small] if for_viewers else None
+        limits = httpx.Limits(max_connections=max_connections, keepalive_expiry=IDLE_TIMEOUT)
         options = WATCHED if is_small else KEEPALIVE_OPTIONS
         return httpx.HTTPTransport(self._context, trust_env=False, limits=limits, socket_options=options)
 

@@ -47,7 +47,7 @@ def find_closed_ports(
     """Probe the sockets of several hosts at the same time, and return the closed ports of each host."""
     with ThreadPoolExecutor(MAX_CONCURRENT_PROBES) as threads:
         probes = {
-            host: {address[1]: threads.submit(is_listening, address, seconds) for address in addresses}
+            host: {port: threads.submit(is_listening, (ip, port), seconds) for ip, port in addresses}
             for host, addresses in sockets.items()
         }
     return {
@@ -60,7 +60,8 @@ def find_listening_servers(addresses: Iterable[str]) -> tuple[str, ...]:
     """Return the database servers, such as 'ssl:192.0.2.1:6643', that accept a connection at once."""
     places = {address: member_address(address) for address in addresses}
     sockets = {address: [(str(place.address), place.port)] for address, place in places.items()}
-    return tuple(address for address, ports in find_closed_ports(sockets, QUICK_TIMEOUT).items() if not ports)
+    closed_ports = find_closed_ports(sockets, QUICK_TIMEOUT)
+    return tuple(address for address, ports in closed_ports.items() if not ports)
 
 
 def describe_ports(ports: Iterable[int]) -> str:

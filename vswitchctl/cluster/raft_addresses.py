@@ -52,7 +52,8 @@ def _read_records(file: Path) -> Iterator[tuple[bytes, dict[str, Any]]]:
     with file.open("rb") as log:
         while header := log.readline():
             try:
-                text = log.read(int(header.split()[2]))
+                length = int(header.split()[2])  # The header is "OVSDB CLUSTER <length> <hash>".
+                text = log.read(length)
                 if header != _header(text):
                     raise ValueError("a record does not match its checksum")
                 record = json.loads(text)

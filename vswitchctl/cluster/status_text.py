@@ -46,6 +46,7 @@ def parse_status(text: str) -> RaftStatus:
     fields = dict(re.findall(r"^([A-Z][\w ]+): *(.*)$", text, re.MULTILINE))
     servers = [match for match in map(_SERVER.fullmatch, map(str.strip, text.splitlines())) if match]
     try:
+        # The lines look like "Log: [2, 10]" and "Cluster ID: <short ID> (<UUID>)".
         first, last = re.findall(r"[0-9]+", fields["Log"])
         leader = _find_leader_address(fields["Leader"], servers)
         return RaftStatus(

@@ -109,7 +109,7 @@ def _delete_with_loop(settings: Settings) -> list[str]:
         switch = stack.enter_context(closing(Switch(settings, served=False)))
         loop = create_loop(
             switch=switch,
-            store=ReadOnlyIntentStore(dict),
+            store=ReadOnlyIntentStore(dict),  # Calling `dict` returns no topologies.
             apps=load_apps(),
             notifier=ChangeNotifier(),
             stack=stack,

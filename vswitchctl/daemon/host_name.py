@@ -34,21 +34,23 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
     """
     saved = read_saved_name(settings.state_dir)
     name = settings.host
+    # A kept name stays even if the system's host name changes.
     is_kept = not is_standalone or (saved is not None and saved.is_kept)
-    former = {saved.name} - {name} if saved is not None else set[str]()
+    former_names = {saved.name} - {name} if saved is not None else set[str]()
     if is_standalone and (saved is None or not settings.has_fixed_name):
         # The database also knows the names from before an upgrade from release 0.8.0, or from a backup.
-        former |= machine_names(_read_tables(settings, HOST)) - {name}
+        former_names |= machine_names(_read_tables(settings, HOST)) - {name}
     # The user may also have changed the system's host name in order to match a topology file.
     choices: set[str] = set()
     if is_standalone and not settings.has_fixed_name:
-        choices = {*former, socket.gethostname()} - {name}
-    if choices or (former and (is_standalone or _is_alone_in_cluster(settings))):
+        choices = {*former_names, socket.gethostname()} - {name}
+    # Only a host that has the database to itself may rename itself there.
+    if choices or (former_names and (is_standalone or _is_alone_in_cluster(settings))):
         rows = _read_tables(settings, *NAME_TABLES, MEMBER)
         name = choose_name(rows, choices, name)
-        former = {*former, settings.host} - {name}
-        if former:
-            _take_over(settings, rows, former, name)
+        former_names = {*former_names, settings.host} - {name}
+        if former_names:
+            _take_over(settings, rows, former_names, name)
         is_kept = is_kept or bool(rows[TOPOLOGY.name])
     if not settings.has_fixed_name and name != socket.gethostname():
         LOG.info(
@@ -75,11 +77,13 @@ def _read_tables(settings: Settings, *tables: str) -> Rows:
     return read_rows(remote, read_schema(remote, DATABASE), tables)
 
 
-def _take_over(settings: Settings, rows: Rows, former: set[str], name: str) -> None:
-    adoption = plan_adoption(rows, former, name)
-    operations = [*adoption.operations(), *retire_operations(rows, former)]
+def _take_over(settings: Settings, rows: Rows, former_names: set[str], name: str) -> None:
+    adoption = plan_adoption(rows, former_names, name)
+    operations = [*adoption.operations(), *retire_operations(rows, former_names)]
     transact(IntentServer(settings).remote, DATABASE, operations)
-    LOG.info("this host runs as '%s', and has given up the name '%s'", name, "' and '".join(sorted(former)))
+    LOG.info(
+        "this host runs as '%s', and has given up the name '%s'", name, "' and '".join(sorted(former_names))
+    )
     for problem in adoption.problems:
         LOG.warning("after the change of this host's name: %s", problem)
 
@@ -93,7 +97,8 @@ class NameKeeper(Watcher):
         self._has_failed = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        current = SavedName(self._settings.host, bool(after.outcomes))
+        has_topology = bool(after.outcomes)
+        current = SavedName(self._settings.host, is_kept=has_topology)
         if not after.stale and current != self._saved:
             self._has_failed = not _save(self._settings, current, is_quiet=self._has_failed)
             if not self._has_failed:

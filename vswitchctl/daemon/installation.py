@@ -90,7 +90,7 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
         )
     if not launch.is_started_by_up(settings):
         launch.check_no_overrides(settings)
-        launch.down(settings, False, report, lambda _: None)
+        launch.down(settings, purge=False, report=report, tell=lambda _: None)
         tell("Stopped the daemon and the intent database. Existing networks and the stored data are kept.")
     report("files")
     paths = [Path(file.path) for file in SYSTEM_FILES]
@@ -139,6 +139,7 @@ def _check_command(command: Path) -> None:
         )
     others = [Path(directory, LINK.name) for directory in EARLIER_DIRECTORIES]
     for other in (*others, LINK):
+        # `install` replaces its own link. The directories are resolved, because one may link to /usr/bin.
         is_own_link = LINK.is_symlink() and other.parent.resolve() == LINK.parent.resolve()
         if other.exists() and not is_own_link and not other.samefile(command):
             raise Conflict(

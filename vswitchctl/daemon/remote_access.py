@@ -96,9 +96,17 @@ def plan_access(settings: Settings, address: str | None) -> AccessPlan:
     creates_ca = may_issue and not any(path.exists() for path in (pki.ca, pki.ca_key, pki.certificate))
     issues = creates_ca or (may_issue and pki.ca_key.exists() and str(listener.ip) not in _host_names(pki))
     if not issues:
+        # Loading the existing certificate raises UserError if the daemon could not use it.
         TlsFiles("api_listen", settings.api_cert, settings.api_key).context()
     restarts = adds_listener or not _is_listening(listener)
-    return AccessPlan(settings, listener, creates_ca, issues, adds_listener, restarts)
+    return AccessPlan(
+        settings=settings,
+        listener=listener,
+        creates_ca=creates_ca,
+        issues_certificate=issues,
+        adds_listener=adds_listener,
+        restarts=restarts,
+    )
 
 
 def enable_access(plan: AccessPlan) -> Access:
@@ -129,13 +137,16 @@ def _restart_with(settings: Settings, api_listen: str) -> None:
 
 def _choose_listener(settings: Settings, configured: list[Listener], address: str | None) -> Listener:
     """Prefer the given address, then one that the daemon listens on, and then the host's main address."""
+    # A loopback address is chosen only if there is no other address, because False is less than True.
     existing = min(configured, key=lambda listener: listener.ip.is_loopback, default=None)
     port = DEFAULT_PORT if existing is None else existing.port
     if address is None:
         if existing is not None and not existing.ip.is_unspecified:
             return existing
-        peer = settings.peer_listen and parse_address(peer_address(settings.peer_listen))[1]
-        address = peer or source_address(OUTSIDE_ADDRESSES)
+        peer_ip = ""
+        if settings.peer_listen:
+            _, peer_ip, _ = parse_address(peer_address(settings.peer_listen))
+        address = peer_ip or source_address(OUTSIDE_ADDRESSES)
     try:
         listener = Listener(ip_address(address), port)
     except ValueError:
@@ -193,10 +204,11 @@ def _describe(settings: Settings, listener: Listener) -> Access:
             f"the server on {listener} does not present the certificate {settings.api_cert}",
             "to make the daemon load its settings, run: vswitchctl restart",
         )
-    name = _name_in(certificate, listener).replace("*", settings.host.partition(".")[0])
+    short_host_name = settings.host.partition(".")[0]
+    name = _name_in(certificate, listener).replace("*", short_host_name)  # The name may be a wildcard.
     url = f"https://{_in_url(name)}:{listener.port}"
     if settings.api_cert != pki.certificate:
-        return Access(url, _fingerprint(certificate), None, None)
+        return Access(url, _fingerprint(certificate), ca_file=None, ca_fingerprint=None)
     return Access(url, _fingerprint(certificate), pki.ca, _fingerprint(_read_certificate(pki.ca)))
 
 

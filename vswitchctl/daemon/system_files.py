@@ -69,7 +69,7 @@ def is_needed_by_firewalld(file: Path) -> bool:
         return False
     reference = f'service name="{file.stem}"'.encode()
     for kind in ("zones", "policies"):
-        if any(reference in user.read_bytes() for user in Path(FIREWALLD, kind).glob("*.xml")):
+        if any(reference in rules.read_bytes() for rules in Path(FIREWALLD, kind).glob("*.xml")):
             return True
     return False
 

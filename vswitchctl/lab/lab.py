@@ -238,24 +238,27 @@ class Lab:
 
     def _run(self, plan: LabPlan, host: LabHost, command: Sequence[str], report: Report) -> str:
         """Run a command on a lab host, and report and return its output. Raises UserError on failure."""
-        output = [""]
+        output = [""]  # The error message needs a last line even if the command prints nothing.
 
         def note(line: str) -> None:
             output.append(line)
             report(host.name, line)
 
-        if self.machine(host).run(command, self.environment(plan, host), note):
+        exit_code = self.machine(host).run(command, self.environment(plan, host), note)
+        if exit_code:
             raise UserError(
                 f"the command '{' '.join(command[:3])}' failed on host '{host.name}': {output[-1]}",
                 f"to delete the whole lab, run: vswitchctl lab down {self.name}",
             )
         return "\n".join(output)
 
-    def _start(self, machine: Machine, names: str, more: Mapping[str, str] | None = None) -> None:
+    def _start(
+        self, machine: Machine, hosts_entries: str, extra_files: Mapping[str, str] | None = None
+    ) -> None:
         machine.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         localhost = f"127.0.0.1 localhost {machine.name}\n::1 localhost\n"
-        base_files = {"etc/hosts": localhost + names, "etc/hostname": f"{machine.name}\n"}
-        machine.start({**base_files, **(more or {})})
+        base_files = {"etc/hosts": localhost + hosts_entries, "etc/hostname": f"{machine.name}\n"}
+        machine.start({**base_files, **(extra_files or {})})
 
     def view(self) -> LabView:
         """Return the current status of the lab, including its hosts and active faults."""
@@ -327,6 +330,8 @@ def _discard(host: str, line: str) -> None:
 
 def _run_for_each_host(hosts: Sequence[LabHost], work: Callable[[LabHost], None], limit: int = 0) -> None:
     """Call `work` for all hosts in parallel, and wait for every call to finish.
+
+    At most `limit` calls run at once, and 0 means no limit.
 
     If any calls fail, the exception of the first failed host in `hosts` is raised.
     """

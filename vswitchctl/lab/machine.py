@@ -171,9 +171,8 @@ class Machine:
             # Init may never exit, because the kernel makes it wait until all zombies have been reaped.
             # If the lab runs in a container, commands started from outside may stay zombies forever.
             for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
-                if poll.poll(seconds * 1000) or not any(
-                    process.runs for process in _list_processes(init.pid)
-                ):
+                has_init_exited = bool(poll.poll(seconds * 1000))
+                if has_init_exited or not any(process.runs for process in _list_processes(init.pid)):
                     return
             raise UserError(
                 (
@@ -271,12 +270,12 @@ class Machine:
         )
 
 
-def _list_processes(first: int) -> Iterator[_Process]:
-    """Yield the processes of a lab host, except for its init process. `first` is the PID of init."""
+def _list_processes(init_pid: int) -> Iterator[_Process]:
+    """Yield the processes of a lab host, except for its init process. `init_pid` is the PID of init."""
     with suppress(FileNotFoundError, ProcessLookupError):
-        namespace_inode = Path(f"/proc/{first}/ns/pid").stat().st_ino
+        namespace_inode = Path(f"/proc/{init_pid}/ns/pid").stat().st_ino
         for entry in Path("/proc").iterdir():
-            if entry.name.isdigit() and int(entry.name) != first:
+            if entry.name.isdigit() and int(entry.name) != init_pid:
                 # Skip processes that have exited or cannot be inspected.
                 # In a container, even root may be unable to inspect PID 1, which is not part of the lab.
                 with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
@@ -287,4 +286,6 @@ def _list_processes(first: int) -> Iterator[_Process]:
 def _parse_process_status(pid: int, status: str) -> _Process:
     """Parse `status`, which is the content of /proc/PID/status (see proc(5))."""
     values = dict(line.split(":", 1) for line in status.splitlines())
-    return _Process(pid, int(values["NSpid"].split()[-1]), values["State"].split()[0] not in ("Z", "X"))
+    innermost_pid = int(values["NSpid"].split()[-1])
+    is_zombie_or_dead = values["State"].split()[0] in ("Z", "X")
+    return _Process(pid, inside=innermost_pid, runs=not is_zombie_or_dead)

@@ -135,9 +135,10 @@ def read_plan(text: str) -> LabPlan:
     )
     segments = tuple(tuple(gateways) for gateways in data.pop("segments"))
     switches = tuple(tuple((host, device) for host, device in switch) for switch in data.pop("switches", ()))
-    plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, **{"members": (), **data})
+    saved_members = data.pop("members", ())  # The plans of older releases lack this key.
+    plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, members=(), **data)
     names = [host.name for host in plan.hosts]
-    return replace(plan, members=tuple(data.get("members") or _choose_members(names, ())))
+    return replace(plan, members=tuple(saved_members or _choose_members(names, ())))
 
 
 def plan_lab(
@@ -151,9 +152,11 @@ def plan_lab(
     Raises UserError if no subnet is free for the management network, or if the running lab cannot be changed
     to match the topology.
     """
-    given = topology.hosts or {DEFAULT_HOST_NAME: Host()}
+    file_hosts = topology.hosts or {DEFAULT_HOST_NAME: Host()}
     running_hosts = [host.name for host in running.hosts] if running is not None else []
-    declared = {**{host: given[host] for host in running_hosts if host in given}, **given}
+    # The running hosts come first, because the order determines the numbers of the hosts.
+    kept_hosts = {host: file_hosts[host] for host in running_hosts if host in file_hosts}
+    declared = {**kept_hosts, **file_hosts}
     addresses = _with_prefixes(declared)
     subnets = list(dict.fromkeys(str(ip_interface(text).network) for text in addresses.values()))
     management = _management_network(declared, addresses.values())
@@ -178,7 +181,16 @@ def plan_lab(
     members = _choose_members(new_hosts, running.members if running is not None else ())
     switches = physical_switches(topology, {host.name: host.device for host in hosts})
     segments = _plan_segments(subnets, hosts)
-    plan = LabPlan(name, file, libvirt, hosts, segments, management.prefixlen, members, switches)
+    plan = LabPlan(
+        name=name,
+        file=file,
+        libvirt=libvirt,
+        hosts=hosts,
+        segments=segments,
+        management_prefix=management.prefixlen,
+        members=members,
+        switches=switches,
+    )
     if running is not None:
         _check_only_hosts_added(running, plan)
     return plan

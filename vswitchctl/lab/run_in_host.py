@@ -56,7 +56,8 @@ def run_inside(machine: Machine, arguments: list[str], environment: Mapping[str,
 
     for number in _FORWARDED_SIGNALS:
         signal.signal(number, hand_on)
-    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    _, wait_status = os.waitpid(pid, 0)
+    code = os.waitstatus_to_exitcode(wait_status)  # A negative code is the negated number of a signal.
     return code if code >= 0 else 128 - code
 
 

@@ -99,10 +99,14 @@ def _delete_port(port: str) -> None:
             links.link("del", index=index)
 
 
-def _create_veth_pair(device: str, port: str, mtu: int, far: int) -> None:
+def _create_veth_pair(device: str, port: str, mtu: int, port_namespace: int) -> None:
     with IPRoute() as links:
         links.link(
-            "add", ifname=device, kind="veth", mtu=mtu, peer={"ifname": port, "net_ns_fd": far, "mtu": mtu}
+            "add",
+            ifname=device,
+            kind="veth",
+            mtu=mtu,
+            peer={"ifname": port, "net_ns_fd": port_namespace, "mtu": mtu},
         )
         links.link("set", index=_index(links, device), state="up")
 

@@ -155,10 +155,14 @@ class Underlay:
             LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down
         ]
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
+            # A table name such as 'link-1-2' has the network and the numbers of the two hosts.
             cuts = [table.split("-") for table in _list_blocking_tables(rules)]
         return (
             *unplugged,
-            *(LabFault(kind=kind, hosts=(names[int(a)], names[int(b)])) for kind, a, b in cuts),
+            *(
+                LabFault(kind=kind, hosts=(names[int(first)], names[int(second)]))
+                for kind, first, second in cuts
+            ),
         )
 
 
@@ -266,7 +270,7 @@ def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
         # Filter in the postrouting hook, because it sees both bridged and routed packets.
         rules.chain("add", table=table, name="out", hook="postrouting", type="filter", policy=NF_ACCEPT)
         for source, to in ((_source_address(wire, a), b), (_source_address(wire, b), a)):
-            out = _match_expressions(
+            to_port_matches = _match_expressions(
                 "meta", {"key": META_OIFNAME}, _port_name(wire, to).encode().ljust(IFNAMSIZ, b"\0")
             )
             packed = ip_address(source).packed
@@ -279,7 +283,11 @@ def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
                 "add",
                 table=table,
                 chain="out",
-                expressions=(out, _match_expressions("payload", source_field, packed), verdict(NF_DROP)),
+                expressions=(
+                    to_port_matches,
+                    _match_expressions("payload", source_field, packed),
+                    verdict(NF_DROP),
+                ),
             )
 
 
@@ -294,9 +302,9 @@ def _source_address(wire: Wire, host: LabHost) -> str:
     return address
 
 
-def _match_expressions(what: str, which: dict[str, int], value: bytes) -> list[Any]:
+def _match_expressions(expression: str, field: dict[str, int], value: bytes) -> list[Any]:
     """Return two nftables expressions that load a field into a register and compare it with `value`."""
-    load = genex(what, {**which, "dreg": Regs.NFT_REG_1})
+    load = genex(expression, {**field, "dreg": Regs.NFT_REG_1})
     data = {"attrs": [("NFTA_DATA_VALUE", value)]}
     return [load, genex("cmp", {"sreg": Regs.NFT_REG_1, "op": Cmp.NFT_CMP_EQ, "data": data})]
 

@@ -1,4 +1,4 @@
-"""Keep the expected absence of a host in maintenance out of the problems, and so out of the alerts."""
+"""A host in maintenance may be switched off, so do not report its silence as a problem or raise an alert."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def excuse_absences(status: StatusView, maintenance: Collection[str], intent: In
     for host in sorted(maintenance):
         is_absent = host_cause(host) in problems
         topologies = [stored for stored in intent.values() if host in stored.hosts] if is_absent else []
-        if is_absent and not any(any(find_transit(stored, host, NONE_FAILED)) for stored in topologies):
+        if is_absent and not any(_forwards_for_others(stored, host) for stored in topologies):
             excused.add(host_cause(host))
         offline = sorted(_endpoints_on(topologies, host))
         reason = f"host {host} does not reply" if is_absent else f"host {host} is running"
@@ -32,6 +32,10 @@ def excuse_absences(status: StatusView, maintenance: Collection[str], intent: In
     return status.model_copy(
         update={"problems": remaining, "healthy": not remaining, "maintenance": tuple(hosts)}
     )
+
+
+def _forwards_for_others(stored: Stored, host: str) -> bool:
+    return any(find_transit(stored, host, NONE_FAILED))
 
 
 def _endpoints_on(topologies: Collection[Stored], host: str) -> Iterator[str]:

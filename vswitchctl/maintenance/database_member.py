@@ -36,7 +36,7 @@ class DatabaseMember:
         self._host = settings.host
         self._server = IntentServer(settings, REPLY_TIMEOUT)
         self._cluster = Cluster(settings, REPLY_TIMEOUT)
-        self._known = KnownMembers(Directory(settings.pki_dir).cluster)
+        self._known_members = KnownMembers(Directory(settings.pki_dir).cluster)
         self._handovers = Counter[tuple[str, ...]]()
 
     def forget_handovers(self) -> None:
@@ -80,12 +80,12 @@ class DatabaseMember:
 
     @staticmethod
     def _keeps_quorum(raft: RaftStatus, missing: Collection[str]) -> bool:
-        remaining = len(raft.members) - len(missing) - 1
+        remaining = len(raft.members) - len(missing) - 1  # This host does not count either.
         return 2 * remaining > len(raft.members)
 
     def _find_missing(self, raft: RaftStatus, maintenance: Collection[str]) -> list[str]:
         """Describe each other member on which the quorum cannot rely."""
-        record = self._known.record()
+        record = self._known_members.record()
         members = record.members if record else {}
         names = {contact.location.raft: name for name, contact in members.items()}
         missing = []
@@ -98,6 +98,7 @@ class DatabaseMember:
             elif name in maintenance:
                 missing.append(f"member {name} is in maintenance")
             elif member.address not in names and set(maintenance).difference(members, [self._host]):
+                # The name of this member is unknown, and a host in maintenance matches no known member.
                 missing.append(f"member {name} may be a host in maintenance")
         return missing
 

@@ -15,16 +15,19 @@ from vswitchctl.topology.similar_names import list_some
 
 
 def find_transit(stored: Stored, host: str, failed: FailedLinks) -> Iterator[Dependency]:
-    """Yield the exits and the relays of a topology on `host`, while the links in `failed` are down."""
+    """Yield how other hosts depend on `host` in a topology, while the links in `failed` are down.
+
+    An exit is a router's path to the outside through this host. A relay is traffic that this host forwards.
+    """
     topology = stored.topology
     exits = exits_on(stored, host)
-    for found in exits:
+    for host_exit in exits:
         yield Dependency(
             kind="exit",
-            reason=f"router {topology.name}/{found.router} reaches the outside only through host {host}",
+            reason=f"router {topology.name}/{host_exit.router} reaches the outside only through host {host}",
             remedy="To keep the outside reachable, name another host in the router's key 'through_host'.",
         )
-    transit_networks = {topology.routers[found.router].outside for found in exits}
+    transit_networks = {topology.routers[host_exit.router].outside for host_exit in exits}
     networks = [name for name in _relayed_networks(stored, host, failed) if name not in transit_networks]
     if networks:
         yield Dependency(

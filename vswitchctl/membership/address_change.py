@@ -131,7 +131,7 @@ class AddressChange:
 
     def _move_member(self, stop_daemon: Callable[[], object]) -> bool:
         members = self._cluster.members
-        place = self._role.location().moved_to(self._location.ip).raft
+        raft_address = self._role.location().moved_to(self._location.ip).raft
         failures: dict[str, str] = {}
         others = [member.location.raft for _, member, _ in self._ask_members(None, failures)]
         has_majority = 2 * len(others) > len(members)
@@ -148,9 +148,9 @@ class AddressChange:
             self._check_other_hosts(has_majority)
         stop_daemon()
         if not has_majority:
-            self._rewrite_log(place)
-        elif self._server.address() != place or not self._has_quorum() or self._has_stray_address():
-            self._rejoin(place, others)
+            self._rewrite_log(raft_address)
+        elif self._server.address() != raft_address or not self._has_quorum() or self._has_stray_address():
+            self._rejoin(raft_address, others)
         self._save_hints()
         save_settings(self.settings)
         return has_majority or len(members) == 1
@@ -212,30 +212,32 @@ class AddressChange:
         """Check whether an earlier run of the command has written a mistyped address into the Raft log."""
         wanted = self._wanted_addresses()
         servers = Cluster(self.settings).raft_status().members
-        return not {server.address for server in servers} <= {*wanted, *wanted.values()}
+        old_and_new_addresses = {*wanted, *wanted.values()}
+        return any(server.address not in old_and_new_addresses for server in servers)
 
-    def _rejoin(self, place: str, others: list[str]) -> None:
+    def _rejoin(self, raft_address: str, others: list[str]) -> None:
         """Join the other members with a new database server, and remove the old server."""
         old_id = run_tool("db-sid", str(self._server.file))[:SERVER_ID_DIGITS]
         database = Cluster(self.settings)
-        database.join(place, others, replace=True)
+        database.join(raft_address, others, replace=True)
         if any(server.id == old_id and not server.here for server in database.raft_status().members):
             database.remove(old_id)
 
-    def _rewrite_log(self, place: str) -> None:
+    def _rewrite_log(self, raft_address: str) -> None:
         """Write the new addresses of all members into this member's Raft log."""
-        known = self._credentials.known_members.hints()
+        earlier_hints = self._credentials.known_members.hints()
         wanted = self._wanted_addresses()
         # An earlier run of the command may have written a wrong address.
         corrected = {
-            member.location.moved_to(known[name]).raft: wanted[member.location.raft]
+            member.location.moved_to(earlier_hints[name]).raft: wanted[member.location.raft]
             for name, member in self._cluster.members.items()
-            if name in known
+            if name in earlier_hints
         }
         with lock_directory(self.settings.run_dir):
-            addresses = {**corrected, **wanted, self._server.address(): place}
+            addresses = {**corrected, **wanted, self._server.address(): raft_address}
             self._server.down()
-            # The hint with the wrong address is deleted once the cluster has stored the right one.
+            # The hint with a wrong address is deleted once the cluster has stored the right one, so
+            # `corrected` may lack it. A single stray address must then stand for the single missing one.
             result = {addresses.get(address, address) for address in read_addresses(self._server.file)}
             strays = result - set(wanted.values())
             missing = set(wanted.values()) - result
@@ -259,5 +261,5 @@ class AddressChange:
         return {**self._credentials.known_members.hints(), **self._hints}
 
     def _save_hints(self) -> None:
-        own = {self._host: self._location.ip} if self._role.is_member else {}
-        self._credentials.known_members.save_hints({**self._hints_to_try(), **own})
+        own_hint = {self._host: self._location.ip} if self._role.is_member else {}
+        self._credentials.known_members.save_hints({**self._hints_to_try(), **own_hint})

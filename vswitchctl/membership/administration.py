@@ -62,6 +62,7 @@ class Administration:
             return roster.with_invitation(name, invitation)
 
         cluster = self._store.update(add_invitation).cluster
+        # The new host tries the members in this order, so this member comes first (False sorts before True).
         members = sorted(cluster.members, key=lambda member: member != self._host)
         services = tuple(cluster.members[member].location.service for member in members)
         return JoinToken(name, secret, pem.fingerprint(cluster.trust["members"].signer), services)
@@ -118,7 +119,7 @@ class Administration:
                 "exists, run: vswitchctl host forget NAME",
             )
         for trust in roster.cluster.trust.values():
-            self._credentials.ca_key(trust.signer)
+            self._credentials.ca_key(trust.signer)  # This raises Unreachable if this member lacks the key.
         names = {contact.location.raft: host for host, contact in roster.contacts.items()}
         servers = self._database.raft_status().members
         unknown = [server.address for server in servers if server.address not in names]

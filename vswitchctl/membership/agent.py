@@ -73,7 +73,10 @@ class Agent:
             return True
         self.install(grant)
         self._recorded_location = grant.location
-        return grant.is_current and self._follow_role(grant.cluster) and request == self.build_request()
+        if not (grant.is_current and self._follow_role(grant.cluster)):
+            return False
+        # The grant may have changed this host's state, which must then be reported again.
+        return request == self.build_request()
 
     def _store_own_location(self, cluster: ClusterRecord) -> ClusterRecord:
         """Store the location of this member if its database server has moved, and return the new record."""
@@ -144,9 +147,12 @@ class Agent:
         contacts = possible_contacts(cluster, self._credentials.known_members.hints())
         grants = []
         failures = []
-        for name, member in sorted(
-            contacts, key=lambda pair: pair[1].location.service in self._failed_services
-        ):
+
+        def has_failed_before(named_contact: tuple[str, Contact]) -> bool:
+            _, contact = named_contact
+            return contact.location.service in self._failed_services
+
+        for name, member in sorted(contacts, key=has_failed_before):  # Those members are asked last.
             if self._is_stopping():
                 break
             self._failed_services.add(member.location.service)

@@ -65,15 +65,15 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
     )
 
 
-def _context(accepted: str | None) -> ssl.SSLContext:
+def _context(trusted_ca: str | None) -> ssl.SSLContext:
     """Create a context that accepts one CA. With None, the context does not verify the server."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False  # Only members have a certificate that `accepted` verifies.
-    if accepted is None:
+    context.check_hostname = False  # Only members have a certificate that `trusted_ca` verifies.
+    if trusted_ca is None:
         context.verify_mode = ssl.CERT_NONE
     else:
-        context.load_verify_locations(cadata=accepted)
+        context.load_verify_locations(cadata=trusted_ca)
         context.verify_flags |= NO_CHECK_TIME
     return context
 

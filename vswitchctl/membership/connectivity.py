@@ -47,25 +47,27 @@ class Survey:
         The reports of ordinary hosts do not count, because such a host may state facts only about itself.
         """
         members = self.roster.cluster.members
-        views = {name: self._view(name) for name in {*members, self.local} - {host}}
+        views = {name: self._closed_ports_seen_by(name) for name in {*members, self.local} - {host}}
         closed = set(self.probed[host] if host == self.local else ())
         reached = set[int]()
         for name, view in views.items():
+            # The other members probe only members, whereas the local host probes every host.
             if host in view and (host in members or name == self.local):
                 closed.update(view[host])
-                reached.update({port for _, port in _sockets(self.roster, name, host)} - set(view[host]))
+                probed_ports = {port for _, port in _sockets(self.roster, name, host)}
+                reached.update(probed_ports - set(view[host]))
         return closed - reached
 
     def unreached_ports(self, host: str) -> ClosedPorts:
         """Return the ports of other hosts that this host cannot reach, although they are not closed."""
         unreached = {
             other: tuple(sorted(set(ports) - self.closed_ports(other)))
-            for other, ports in self._view(host).items()
+            for other, ports in self._closed_ports_seen_by(host).items()
             if ports and other != host and other in self.probed
         }
         return {other: ports for other, ports in sorted(unreached.items()) if ports}
 
-    def _view(self, host: str) -> ClosedPorts:
+    def _closed_ports_seen_by(self, host: str) -> ClosedPorts:
         reported = self.reports[host].closed_ports if host in self.reports else {}
         return self.probed if host == self.local else reported
 

@@ -59,6 +59,7 @@ class Coordinator:
         expiring = [
             kind for kind, trust in cluster.trust.items() if pem.days_left(trust.signer) < CA_RENEWAL_DAYS
         ]
+        # A host that is not in the roster could not receive a certificate from the new CA.
         if expiring and self._store.daemon_versions().keys() <= roster.hosts.keys():
             LOG.warning("the cluster replaces a CA that expires in fewer than %d days", CA_RENEWAL_DAYS)
             return decisions.start_rotation(roster, expiring, self._credentials.create_ca)

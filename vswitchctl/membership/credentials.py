@@ -72,6 +72,7 @@ class Credentials:
         previous = self.saved_record()
         write_if_changed(self.known_members.record_file, cluster.model_dump_json())
         hints = self.known_members.hints()
+        # A hint is a newer address of a member. It is kept until the member's record changes or agrees.
         unconfirmed = {}
         for name, member in cluster.members.items():
             has_other_address = name in hints and hints[name] != member.location.ip

@@ -51,7 +51,8 @@ def move_host(roster: Roster, name: str, location: Location) -> Roster:
     if location == contact.location:
         return roster
     check_addresses_are_free(roster, name, location)
-    former = tuple(ip for ip in dict.fromkeys((*old_ips, *host.former_ips)) if ip not in ips)[:MAX_FORMER_IPS]
+    newest_first = dict.fromkeys((*old_ips, *host.former_ips))
+    former = tuple(ip for ip in newest_first if ip not in ips)[:MAX_FORMER_IPS]
     names = tuple(text for text in dict.fromkeys((*ips, *host.names)) if text not in former)
     hosts = {**roster.hosts, name: host.changed(names=names, former_ips=former)}
     if name in members:
@@ -75,7 +76,10 @@ def check_addresses_are_free(roster: Roster, name: str, location: Location) -> N
 
 
 def check_former_address(roster: Roster, ip: str) -> None:
-    """Raise Conflict if some hosts may still take the holder of a certificate for `ip` for a member."""
+    """Raise Conflict if `ip` is a member's former address, and some hosts do not know the new one yet.
+
+    Those hosts would mistake a host with a certificate for `ip` for the member.
+    """
     unaware = [name for name in roster.contacts if roster.hosts[name].needs_announcement]
     for member in roster.cluster.members:
         if unaware and ip in roster.hosts[member].former_ips:
@@ -102,7 +106,8 @@ def start_rotation(roster: Roster, kinds: Collection[CaKind], create_ca: Callabl
     """
     trust = dict(roster.cluster.trust)
     for kind, old in roster.cluster.trust.items():
-        if kind in kinds or len(old.accepted) > 1:
+        is_unfinished = len(old.accepted) > 1
+        if kind in kinds or is_unfinished:
             trust[kind] = old.changed(accepted=(*old.accepted, create_ca()))
     if trust["members"] != roster.cluster.trust["members"]:
         roster = Roster(roster.cluster, roster.hosts)  # Drop the invitations: their tokens name the old CA.

@@ -38,6 +38,8 @@ LOG = logging.getLogger(__name__)
 AUDIT = logging.getLogger("vswitchctl.audit")
 
 MAX_CONNECTIONS: Final = 128
+_ALL_CLIENTS: Final = ""
+"""`Slots` counts per key, so the limit for all clients together uses this single key."""
 MAX_CONNECTIONS_PER_CLIENT: Final = 8
 # Each rate counts the events per second for one client address.
 MAX_CONNECTION_RATE = 5.0
@@ -102,11 +104,12 @@ class MembershipServer:
 
     def _reserve_slots(self, client: str) -> ExitStack | None:
         with self._lock:
-            has_room = self._all_slots.free("") and self._client_slots.free(client)
+            has_room = self._all_slots.free(_ALL_CLIENTS) and self._client_slots.free(client)
+            # `take` returns the seconds that the client must wait, which is 0 within the rate limit.
             if not has_room or self._connections.take(client):
                 return None
             slots = ExitStack()
-            slots.enter_context(self._all_slots.held(""))
+            slots.enter_context(self._all_slots.held(_ALL_CLIENTS))
             slots.enter_context(self._client_slots.held(client))
             return slots
 
@@ -136,8 +139,10 @@ class MembershipServer:
         accepted = "".join((*identities, *(trust.signer for trust in roster.cluster.trust.values())))
         cached = self._cached_context
         inputs = accepted + self._credentials.identity_file.read_text()
-        if cached is not None and cached[0] == inputs:
-            return cached[1]
+        if cached is not None:
+            cached_inputs, cached_context = cached
+            if cached_inputs == inputs:
+                return cached_context
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.load_cert_chain(self._credentials.identity_file, self._credentials.identity_key_file)

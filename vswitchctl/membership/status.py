@@ -203,7 +203,8 @@ def _find_reported_faults(name: str, report: ConnectivityView, local_time: float
 
 def _closed_ports_fault(settings: Settings, name: str, location: Location, closed: set[int]) -> _Fault:
     ports = describe_ports(closed)
-    remedy = f"check that its daemon runs and that its firewall allows the {ports.split()[0]}"
+    port_or_ports = ports.split()[0]
+    remedy = f"check that its daemon runs and that its firewall allows the {port_or_ports}"
     firewall = describe_opening_ports(name) if name == settings.host else ""
     problem = f"host {name} accepts no connections on TCP {ports}; {remedy}"
     if location.peer_port in closed:
@@ -259,6 +260,7 @@ def _find_warnings(roster: Roster, servers: Mapping[str, MemberView]) -> Iterato
                 message=f"the database server {address} belongs to no host, but counts for the majority",
                 remedy=f"to remove it, run: vswitchctl db leave --member {address}",
             )
+    # A host at step 0 has only just joined, and has not reported a step yet.
     lagging = [name for name in decisions.lagging_hosts(roster) if roster.hosts[name].step]
     if lagging and not roster.cluster.rotation:
         yield WarningView(

@@ -140,6 +140,7 @@ def _operations(rows: Mapping[RowKey, str], before: Roster, after: Roster) -> It
     old = _records(before)
     new = _records(after)
     changed = {key for key in old.keys() | new.keys() if old.get(key) != new.get(key)}
+    # Each `wait` aborts the transaction if another client has changed the row since it was read.
     for key in changed | {CLUSTER_KEY}:
         expected = [{"record": rows[key]}] if key in rows else []
         yield {**_on_row("wait", key), "timeout": 0, "columns": ["record"], "until": "==", "rows": expected}
@@ -161,5 +162,6 @@ def _on_row(operation: str, key: RowKey) -> dict[str, Any]:
 
 
 def _insert(key: RowKey, record: Record) -> dict[str, Any]:
-    row = {"kind": key[0], "name": key[1], "record": record.model_dump_json()}
+    kind, name = key
+    row = {"kind": kind, "name": name, "record": record.model_dump_json()}
     return {"op": "insert", "table": CLUSTER_RECORD, "row": row}

@@ -67,7 +67,7 @@ class MembershipWorker(Worker):
         self._server: MembershipServer | None = None
         self._observed = _Observation(record_text="", is_connected=False, hints_stamp=0)
         self._is_synced = False
-        self._due = 0.0
+        self._next_attempt_at = 0.0
         self._retry_interval = 0.0
         self._failing_since = math.inf
         self._problem = ""
@@ -100,19 +100,22 @@ class MembershipWorker(Worker):
             is_connected,
             self._credentials.known_members.hints_stamp(),
         )
-        is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
+        # The interval is RENEWAL_INTERVAL only if the last attempt has left no work.
+        is_renewal_due = (
+            self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._next_attempt_at
+        )
         if observed != self._observed or is_renewal_due or self._was_clock_set():
             self._observed = observed
             self._is_synced = False
-            self._due = self._retry_interval = 0.0
+            self._next_attempt_at = self._retry_interval = 0.0
         if self._roster_changed.is_set() and self._is_synced:
-            self._due = self._retry_interval = 0.0
-        if time.monotonic() >= self._due:
+            self._next_attempt_at = self._retry_interval = 0.0
+        if time.monotonic() >= self._next_attempt_at:
             self._roster_changed.clear()
             backoff = min(max(2 * self._retry_interval, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL)
             self._retry_interval = RENEWAL_INTERVAL if self._attempt() else backoff
-            self._due = time.monotonic() + self._retry_interval
-        return min(WATCH_INTERVAL, max(0.0, self._due - time.monotonic()))
+            self._next_attempt_at = time.monotonic() + self._retry_interval
+        return min(WATCH_INTERVAL, max(0.0, self._next_attempt_at - time.monotonic()))
 
     def _was_clock_set(self) -> bool:
         previous = self._clock_offset
@@ -144,8 +147,10 @@ class MembershipWorker(Worker):
         return is_done
 
     def _follow_cluster(self, saved: ClusterRecord | None) -> bool:
+        """Synchronize with the newest known cluster record, and return whether no work remains."""
         text, is_connected, _ = self._observed
-        records = filter(None, (saved, ClusterRecord.model_validate_json(text) if text else None))
+        in_database = ClusterRecord.model_validate_json(text) if text else None
+        records = filter(None, (saved, in_database))
         cluster = max(records, key=lambda record: record.revision, default=None)
         if cluster is None:
             return True  # The operator has not run `cluster init`.
@@ -156,9 +161,12 @@ class MembershipWorker(Worker):
             self._update_server()
         if self._credentials.removal_mark.exists():
             return False  # The next attempt reports the removal.
-        return self._is_synced and (self._server is None or self._lead())
+        if not self._is_synced:
+            return False
+        is_member = self._server is not None
+        return self._do_member_work() if is_member else True
 
-    def _lead(self) -> bool:
+    def _do_member_work(self) -> bool:
         """Do the work of a member, and return whether none remains."""
         is_announced = self._announcer.run(RosterStore(self._settings).read())
         return self._coordinator.run() and is_announced

@@ -74,7 +74,7 @@ class ArrivedVms:
     peers: Peers
     _learned_macs: dict[_Key, _LearnedMacs] = field(default_factory=dict)
     _announced: set[_Key] | None = None
-    _copies: frozenset[Arrival] = frozenset()
+    _unplugged_copies: frozenset[Arrival] = frozenset()
 
     @property
     def waiting(self) -> bool:
@@ -117,12 +117,12 @@ class ArrivedVms:
                     continue
                 if guest.state is GuestState.RUNNING and guest.topology in intent:
                     copies[arrival] = guest
-        new_copies = copies.keys() - self._copies
+        new_copies = copies.keys() - self._unplugged_copies
         if new_copies:
             for arrival in new_copies:
                 self._announce(copies[arrival], intent[arrival.topology])
             announce_now(self.loop, floating_ip_frames(self.loop.snapshot().last_pass))
-        self._copies = frozenset(copies)
+        self._unplugged_copies = frozenset(copies)
 
     def _fetch_learned_macs(self, guest: Guest, stored: Stored) -> None:
         """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""
@@ -145,6 +145,7 @@ class ArrivedVms:
                 guest.node, error, extra=about(Owner(guest.topology, Section.NODES.id(guest.node))),
             )  # fmt: skip
             return
+        # The source host is not trusted, so drop numbers that exceed the 48 bits of a MAC address.
         macs = {
             end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:limit]
             for end, limit in learn_limits.items()
@@ -157,7 +158,8 @@ class ArrivedVms:
         Return the number of learned addresses. There is no need to wait for the VM to resume, because its
         ports already accept frames.
         """
-        learned_macs = self._learned_macs.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
+        fetched = self._learned_macs.pop(_key(guest), None)
+        learned_macs = {} if fetched is None else fetched.macs
         announce_now(self.loop, self._build_frames(guest, stored, learned_macs))
         return sum(map(len, learned_macs.values()))
 

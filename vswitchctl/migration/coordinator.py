@@ -118,8 +118,8 @@ class MigrationCoordinator(Watcher):
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
         incoming = self.arriving.expected() | self.migrations.under_way()
-        vms = self._guests(moves, arrivals, incoming)
-        guests = [*vms, *self._namespaces(moves, sent, incoming)]
+        vms = self._read_vms(moves, arrivals, incoming)
+        guests = [*vms, *self._read_namespaces(moves, sent, incoming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
         reports = desired_reports(self.host, guests)
@@ -135,7 +135,7 @@ class MigrationCoordinator(Watcher):
         self.arriving.follow(guests)
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
-        self.migrations.update(guests, reports.moves, expected, self._flows)
+        self.migrations.update(guests, reports.moves, expected, self._count_flows)
         self._predict(moves, arrivals)
         if self.migrations.waiting:
             return MEASURED_SECONDS
@@ -147,7 +147,7 @@ class MigrationCoordinator(Watcher):
         predicted = self.store.predict(expected_moves(guests)[:MAX_PREDICTIONS])
         self.loop.submit(PREDICTED_TOPOLOGIES, SameObjects(predicted))
 
-    def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
+    def _read_vms(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """Return the migration state of the VMs in multi-host topologies, as seen from this host."""
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
         last_pass = self.loop.snapshot().last_pass
@@ -172,7 +172,7 @@ class MigrationCoordinator(Watcher):
             if guest.at != self.host and guest.domain in starting:
                 self.loop.domains.ask_incoming(starting[guest.domain])
 
-    def _namespaces(
+    def _read_namespaces(
         self, moves: Collection[Move], sent: Mapping[tuple[str, str], str], coming: _Keys
     ) -> Iterator[Guest]:
         if not (moves or sent or coming):
@@ -184,7 +184,7 @@ class MigrationCoordinator(Watcher):
             self.host, sent, moves, coming, self.store.documents(), self.store.read(), links_with_ports
         )
 
-    def _flows(self, guest: Guest) -> int:
+    def _count_flows(self, guest: Guest) -> int:
         """Count the OpenFlow flows that belong to the ports of a VM or namespace."""
         last_pass = self.loop.snapshot().last_pass
         topology = self.store.read()[guest.topology].topology

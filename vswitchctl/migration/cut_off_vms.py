@@ -20,7 +20,7 @@ def name_cut_off_vms(
 ) -> tuple[ProblemView, ...]:
     """Return the problems, each with the VMs that it cuts off as its first consequences."""
     roots = root_causes(group_by_cause(view for view in health if view.is_fault))
-    vms = defaultdict[tuple[str, str], set[str]](set)
+    vms_by_cause_and_host = defaultdict[tuple[str, str], set[str]](set)
     for (host, topology), ends in _running_interfaces(health).items():
         if not problems or topology not in intent:
             continue
@@ -29,13 +29,14 @@ def name_cut_off_vms(
         for end in ends:
             interface = stored.topology.interface(end)
             if interface is not None and interface.network in lost:
-                vms[roots.get(lost[interface.network].cause, ""), host].add(split_end(end).node)
+                root_cause = roots.get(lost[interface.network].cause, "")
+                vms_by_cause_and_host[root_cause, host].add(split_end(end).node)
     named = []
     for problem in problems:
         lines = [
             f"these VMs on host {host} are cut off from the other hosts: {list_some(sorted(names))}"
             for host in problem.hosts
-            if (names := vms.get((problem.cause, host)))
+            if (names := vms_by_cause_and_host.get((problem.cause, host)))
         ]
         named.append(problem.model_copy(update={"consequences": (*lines, *problem.consequences)}))
     return tuple(named)

@@ -83,7 +83,9 @@ class OutgoingMigrations:
                 self._last_seen_running[key] = now
             if guest.state is GuestState.LEAVING or move is not None:
                 last_running = self._last_seen_running.get(key, now)
-                migration = self._migrations.setdefault(key, _OutgoingMigration(now, last_running))
+                migration = self._migrations.setdefault(
+                    key, _OutgoingMigration(paused_at=now, last_running=last_running)
+                )
                 migration.move = move
                 migration.handover = ""
             else:
@@ -97,6 +99,7 @@ class OutgoingMigrations:
         former_count = len(self.kept)
         now = time.monotonic()
         while not self.aborted.empty():
+            # An aborted migration has no times for the handover, the cleanup and the downtime.
             self.kept = *self.kept, Departure(time.time_ns() // 10**6, self.aborted.get(), 0, 0, 0)
         own_moves = set(moves)
         for guest in guests:

@@ -102,26 +102,30 @@ class DestinationCheck:
         self, stored: Stored, node: str, host: str, health: Sequence[HealthView], fitness: Fitness
     ) -> None:
         topology = stored.topology
-        own = _own_networks(topology, node)
-        routers = {name for name, router in topology.routers.items() if own.intersection(router.networks)}
-        needed = own.union(*(networks_of(topology.routers[name]) for name in routers))
+        attached = _attached_networks(topology, node)
+        routers = {
+            name for name, router in topology.routers.items() if attached.intersection(router.networks)
+        }
+        needed = attached.union(*(networks_of(topology.routers[name]) for name in routers))
         views = [view for view in health if view.topology in ("", topology.name)]
         if all(view.health in (Health.OK, Health.INACTIVE) for view in views):
             return
         # A dead uplink of this host also makes the destination's paths to this host fail.
         own_faults = [view for view in self._own_health if view.health is Health.DOWN]
         own_causes = {view.cause for view in own_faults if view.kind in ("switch", "uplink", "bond")}
-        shared = {_path_of(view) for view in own_faults if view.kind in ("vlan", "tunnel", "next-hop")}
-        working = {_path_of(view) for view in self._own_health if view.health is Health.OK}
+        paths_down_here = {
+            _path_of(view) for view in own_faults if view.kind in ("vlan", "tunnel", "next-hop")
+        }
+        paths_working_here = {_path_of(view) for view in self._own_health if view.health is Health.OK}
         lost_here = find_lost_networks(stored, self._peers.host, self._own_health)
         for network, view in find_lost_networks(stored, host, views).items():
-            is_worse = network in own or (network in needed and network not in lost_here)
+            is_worse = network in attached or (network in needed and network not in lost_here)
             if is_worse and own_causes.isdisjoint(view.explained_by):
                 fitness.faults.append(view.reason)
         for view in views:
-            if not _concerns(view, needed, routers) or _path_of(view) in shared:
+            if not _concerns(view, needed, routers) or _path_of(view) in paths_down_here:
                 continue
-            loses_next_hop = view.kind == "next-hop" and _path_of(view) in working
+            loses_next_hop = view.kind == "next-hop" and _path_of(view) in paths_working_here
             if view.health is Health.DOWN and (loses_next_hop or limits_packet_size(view)):
                 fitness.faults.append(view.reason)
             elif view.health not in (Health.OK, Health.INACTIVE):
@@ -158,9 +162,9 @@ def _uplinks_on(stored: Stored, host: str) -> Iterator[UplinkPlace]:
 
 def _judge_mtus(stored: Stored, node: str, host: str, mtus: Mapping[str, int], fitness: Fitness) -> None:
     topology = stored.topology
-    own = _own_networks(topology, node)
+    attached = _attached_networks(topology, node)
     for uplink in _uplinks_on(stored, host):
-        carried = own.intersection(carried_by(uplink.node))
+        carried = attached.intersection(carried_by(uplink.node))
         needed = max((topology.networks[name].mtu for name in carried), default=0)
         for device in uplink.node.interfaces if needed else ():
             if device not in mtus:
@@ -171,7 +175,7 @@ def _judge_mtus(stored: Stored, node: str, host: str, mtus: Mapping[str, int], f
                 )
 
 
-def _own_networks(topology: Topology, node: str) -> set[str]:
+def _attached_networks(topology: Topology, node: str) -> set[str]:
     """Return the networks of a node's interfaces. A trunk carries all networks of its tenant."""
     networks = set[str]()
     guest = topology.nodes[node]
@@ -189,7 +193,9 @@ def _path_of(view: HealthView) -> tuple[str, str, str]:
 
 
 def _concerns(view: HealthView, networks: set[str], routers: Collection[str]) -> bool:
+    """Check whether a view is about one of the networks or routers, or names no network at all."""
     if view.kind == "next-hop" and view.entity:
-        return split_entity(view.entity).parent in (routers if Section.ROUTERS.has(view.entity) else networks)
+        relevant_parents = routers if Section.ROUTERS.has(view.entity) else networks
+        return split_entity(view.entity).parent in relevant_parents
     named = {*view.networks, *(blockage.network for blockage in view.blocks)} - {""}
     return not named or not named.isdisjoint(networks)

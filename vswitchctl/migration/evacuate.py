@@ -69,6 +69,7 @@ class Evacuation:
             for future in futures:
                 future.add_done_callback(lambda _: self._progress.put(None))
             try:
+                # Each round yields progress up to the next None, which marks the end of one migration.
                 for _ in futures:
                     yield from iter(self._progress.get, None)
             finally:

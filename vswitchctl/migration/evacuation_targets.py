@@ -14,7 +14,7 @@ def assign_destinations(goals: Mapping[str, Set[str]]) -> dict[str, str]:
     """
     load = Counter[str]()
     host_of = dict[str, str]()
-    for guest, hosts in sorted(goals.items(), key=lambda item: (len(item[1]), item[0])):
-        host_of[guest] = min(hosts, key=lambda host: (load[host], host), default="")
+    for guest in sorted(goals, key=lambda guest: (len(goals[guest]), guest)):
+        host_of[guest] = min(goals[guest], key=lambda host: (load[host], host), default="")
         load[host_of[guest]] += 1
     return {guest: host_of[guest] for guest in goals}

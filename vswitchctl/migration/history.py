@@ -58,6 +58,7 @@ class Transfer(NamedTuple):
     """The result of copying an interface's conntrack entries from the source host of a migration.
 
     - `guest` identifies the VM as (topology name, node name).
+    - `put` holds the new and the ended entries that the source host has sent.
     - `lost` lists the entries that could not be recreated on this host.
     - `why` counts the lost entries by reason, if the reason is known.
     - `whole` is true for a full copy, and false for an incremental copy.
@@ -197,6 +198,7 @@ class MigrationHistory:
         if transfer.whole:
             migration.taken.pop(transfer.zone, None)
         zone = migration.taken.setdefault(transfer.zone, _ZoneConnections())
+        # The first three fields of an entry identify its connection, and the others describe its state.
         zone.connections.difference_update(gone[:3] for gone in transfer.put.ended)
         zone.connections.update(new[:3] for new in transfer.put.connections)
         zone.connections.difference_update(lost[:3] for lost in transfer.lost)
@@ -320,12 +322,10 @@ class MigrationHistory:
         untransferred = sum((zone.left for zone in migration.taken.values()), Counter[str]())
         count = sum(len(zone.connections) for zone in migration.taken.values())
         record = migration.record.model_copy(update={"connections": count, "left": dict(untransferred)})
-        for step in (Step.CONNECTIONS_COPIED, Step.DIFFERENCE_TAKEN):
-            transfers = [
-                transfer
-                for transfer in migration.transfers
-                if transfer.last == (step is Step.DIFFERENCE_TAKEN)
-            ]
+        early_copies = [transfer for transfer in migration.transfers if not transfer.last]
+        final_copies = [transfer for transfer in migration.transfers if transfer.last]
+        copies_by_step = {Step.CONNECTIONS_COPIED: early_copies, Step.DIFFERENCE_TAKEN: final_copies}
+        for step, transfers in copies_by_step.items():
             if transfers:
                 end = max(transfer.at for transfer in transfers) - migration.began
                 duration = sum(transfer.seconds for transfer in transfers)

@@ -72,9 +72,9 @@ class _IncomingInterface:
     - `holder` is the interface, and `zone` is the conntrack zone that the copies so far went into.
     - `emptied` is true once old entries have been flushed from the interface's conntrack zone.
     - `reading` is the ID of the latest copy.
-    - `read` is the time of the latest copy, from time.monotonic().
+    - `copied_at` is the time of the latest copy, from time.monotonic().
     - `fading` lists the copied entries that expire unless they are inserted again.
-    - `since` is the time at which the final copy first failed.
+    - `failing_since` is the time at which the final copy first failed.
     """
 
     holder: Holder
@@ -82,9 +82,9 @@ class _IncomingInterface:
     source: str
     emptied: bool = False
     reading: str = ""
-    read: float = -math.inf
+    copied_at: float = -math.inf
     fading: tuple[Connection, ...] = ()
-    since: float | None = None
+    failing_since: float | None = None
 
     @property
     def owner(self) -> Owner:
@@ -106,11 +106,11 @@ class ConnectionReceiver:
     loop: LoopHandle
     peers: Peers
     appctl: Unixctl
-    _done: Callable[[], None] = lambda: None
+    _on_results: Callable[[], None] = lambda: None
     _lock: threading.Lock = field(default_factory=threading.Lock)
     _guests: Collection[Guest] = ()
     _coming: dict[_Key, _IncomingInterface] = field(default_factory=dict)
-    _seen: Set[Move] = frozenset()
+    _seen_moves: Set[Move] = frozenset()
     _transfers: list[Transfer] = field(default_factory=list)
     _renewed: set[int] = field(default_factory=set)
     _has_results: bool = False
@@ -123,7 +123,7 @@ class ConnectionReceiver:
         )
 
     def start(self, done: Callable[[], None]) -> None:
-        self._done = done
+        self._on_results = done
         self._worker.start()
 
     def close(self) -> None:
@@ -139,14 +139,15 @@ class ConnectionReceiver:
         expected_keys = {(arrival.topology, arrival.node) for arrival in arrivals}
         intent = self.read()
         moves = {move for guest in guests for move in guest.moves}
-        unseen = moves - self._seen
-        self._seen = moves
+        unseen = moves - self._seen_moves
+        self._seen_moves = moves
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
                 # `arrivals` lists only VMs, so check whether a network namespace has just moved to this host.
                 last_move = find_last_handover(guest)
-                if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
+                is_namespace_here = not guest.domain and guest.at == self.loop.host
+                if not is_namespace_here or guest.ported or last_move not in unseen:
                     continue
                 source = last_move.host
             for holder, zone in _zones(intent.get(guest.topology), guest.node):
@@ -189,14 +190,14 @@ class ConnectionReceiver:
         Return the seconds until the next run, or None if there is no more work.
         """
         try:
-            all_replied = self._follow(self._guests)
+            all_replied = self._transfer_due_connections(self._guests)
             self._release_renewed_zones()
         finally:
             with self._lock:
                 has_results = self._has_results
                 self._has_results = False
             if has_results:
-                self._done()
+                self._on_results()
         if not all_replied:
             return RETRY_SECONDS
         if self._coming or self._transferred_zones:
@@ -206,7 +207,7 @@ class ConnectionReceiver:
         self.peers.prepare()
         return None
 
-    def _follow(self, guests: Collection[Guest]) -> bool:
+    def _transfer_due_connections(self, guests: Collection[Guest]) -> bool:
         """Run the connection transfers that are due, and return whether all transfers succeeded."""
         intent = self.read()
         expected = self.expected()
@@ -224,12 +225,13 @@ class ConnectionReceiver:
                 # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
                 has_zone = self._has_zone(interface)
                 is_ready = guest.ported and has_zone
-                is_local = is_ready and guest.at == self.loop.host
+                is_final_copy = is_ready and guest.at == self.loop.host
                 is_done = guest.state is GuestState.ABSENT
-                if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
-                    replied = self._try_transfer(interface, zone, is_local)
+                is_refresh_due = is_ready and time.monotonic() - interface.copied_at >= REFRESH_INTERVAL
+                if is_final_copy or is_refresh_due:
+                    replied = self._try_transfer(interface, zone, is_final_copy)
                     all_replied &= replied
-                    is_done |= is_local and (replied or _has_timed_out(interface))
+                    is_done |= is_final_copy and (replied or _has_timed_out(interface))
                 if is_done:
                     # The VM did not arrive, so delete the conntrack entries that were copied for it.
                     if has_zone and guest.at != self.loop.host:
@@ -255,14 +257,14 @@ class ConnectionReceiver:
                 interface.end, error, extra=about(interface.owner),
             )  # fmt: skip
 
-    def _try_transfer(self, interface: _IncomingInterface, zone: int, is_local: bool) -> bool:
+    def _try_transfer(self, interface: _IncomingInterface, zone: int, is_final_copy: bool) -> bool:
         """Transfer the connections of an interface, and log the result.
 
         Return False if the transfer fails.
         """
         self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones | {zone})
         try:
-            transfer = self._transfer(interface, zone, is_local)
+            transfer = self._transfer(interface, zone, is_final_copy)
         except VswitchctlError as error:
             LOG.warning(
                 "cannot transfer the connections of interface '%s' from host %s: %s",
@@ -282,7 +284,7 @@ class ConnectionReceiver:
             )  # fmt: skip
         return True
 
-    def _transfer(self, interface: _IncomingInterface, zone: int, is_local: bool) -> Transfer | None:
+    def _transfer(self, interface: _IncomingInterface, zone: int, is_final_copy: bool) -> Transfer | None:
         """Fetch an interface's conntrack entries from the source host, and inject them on this host.
 
         Return None if this host has no bridge yet, or if the zone has passed to another holder. Raise
@@ -308,18 +310,24 @@ class ConnectionReceiver:
         table.end(zone, changes.ended)
         reasons = table.inject(zone, changes.connections)
         interface.fading = fading(interface.fading, changes)
-        if interface.reading and began - interface.read >= REFRESH_INTERVAL:
+        if interface.reading and began - interface.copied_at >= REFRESH_INTERVAL:
             table.inject(zone, interface.fading)
         missing_connections = (
             find_missing_connections(changes.connections, table.read(zone)) if changes.connections else ()
         )
         interface.reading = reading.reading
-        interface.read = time.monotonic()
+        interface.copied_at = time.monotonic()
         return Transfer(
-            (interface.owner.topology, split_end(interface.end).node), zone, changes, missing_connections,
-            reasons, whole=not reading.since, last=is_local, at=interface.read,
-            seconds=interface.read - began,
-        )  # fmt: skip
+            guest=(interface.owner.topology, split_end(interface.end).node),
+            zone=zone,
+            put=changes,
+            lost=missing_connections,
+            why=reasons,
+            whole=not reading.since,
+            last=is_final_copy,
+            at=interface.copied_at,
+            seconds=interface.copied_at - began,
+        )
 
     def _release_renewed_zones(self) -> None:
         """Delete the temporary OpenFlow flows for migrated connections once they are no longer needed.
@@ -345,8 +353,8 @@ class ConnectionReceiver:
 def _has_timed_out(interface: _IncomingInterface) -> bool:
     """Check whether fetching the final conntrack changes from the source host has timed out."""
     now = time.monotonic()
-    interface.since = interface.since or now
-    if now - interface.since < FINAL_TRANSFER_TIMEOUT:
+    interface.failing_since = interface.failing_since or now
+    if now - interface.failing_since < FINAL_TRANSFER_TIMEOUT:
         return False
     LOG.warning(
         "the latest conntrack updates for interface '%s' are lost, because the source host %s does not reply",

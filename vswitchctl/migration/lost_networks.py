@@ -20,10 +20,10 @@ def find_lost_networks(stored: Stored, host: str, health: Iterable[HealthView]) 
     has_tunnel = not all(map(_carries_nothing, tunnels))
     lost = dict(_find_missing_vlans(stored, host, views))
     for network in stored.topology.networks:
-        ways = [view for view in uplinks if network in view.networks]
-        if has_tunnel or not all(map(_carries_nothing, ways)):
+        network_uplinks = [view for view in uplinks if network in view.networks]
+        if has_tunnel or not all(map(_carries_nothing, network_uplinks)):
             continue
-        faults = ways or tunnels
+        faults = network_uplinks or tunnels
         if faults:
             lost[network] = faults[0]
     return lost
@@ -44,12 +44,13 @@ def _find_missing_vlans(
     faults = [view for view in views if view.kind == "vlan" and view.health is Health.DOWN]
     if not faults:
         return
-    unheard = defaultdict[str, set[str]](set)
+    unblocked_peers = defaultdict[str, set[str]](set)
     for path in select_paths(stored, layout_of(infrastructure(stored.topology), stored.home or host), host):
-        unheard[path.network].add(path.peer.host)
+        unblocked_peers[path.network].add(path.peer.host)
     for view in faults:
         for blockage in view.blocks:
-            remaining = unheard[blockage.network]
+            remaining = unblocked_peers[blockage.network]
             remaining.discard(blockage.peer)
+            # A blockage without a peer affects all hosts. Otherwise, the last peer must be blocked too.
             if not (blockage.peer and remaining):
                 yield blockage.network, view

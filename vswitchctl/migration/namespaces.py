@@ -44,7 +44,7 @@ def migrating_namespaces(
         namespace = topology.nodes.get(node)
         if not isinstance(namespace, Namespace):
             continue
-        if not namespace.movable:  # Without a guest, this host deletes its record of the migration.
+        if not namespace.movable:  # Omitting it makes this host delete its record of the migration.
             continue
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home = placement(topology).get(node, "")
@@ -59,5 +59,14 @@ def migrating_namespaces(
         links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
         ported = all(Owner(name, Section.LINKS.id(link_name(link))) in made for link in links)
         yield Guest(
-            name, node, home, base, state, ported, node_moves, arrivals, "", namespace.tenant, topology.hosts
+            topology=name,
+            node=node,
+            home=home,
+            base=base,
+            state=state,
+            ported=ported,
+            moves=node_moves,
+            arrivals=arrivals,
+            tenant=namespace.tenant,
+            hosts=topology.hosts,
         )

@@ -137,7 +137,8 @@ class MigrationStarter:
         for stored in self._read().values():
             for name, host in placement(stored.topology).items():
                 node = stored.topology.nodes[name]
-                if guest != (node.domain if isinstance(node, Vm) else name):
+                guest_name = node.domain if isinstance(node, Vm) else name
+                if guest_name != guest:
                     continue
                 if host not in (HOME, self._host):
                     raise UserError(
@@ -174,6 +175,7 @@ class MigrationStarter:
         for name, stored in self._store.read().items():
             if name == topology.name:
                 continue
+            # A claim begins with the host and the name of the claimed resource.
             claimed = {claim[:2] for claim in claims(stored.topology)}
             if (to, f"netns:{node}") in claimed:
                 raise Conflict(
@@ -290,6 +292,7 @@ class MigrationStarter:
             verdicts = {host: check.judge(guest, host) for host in sorted(choices[name])}
             fit = frozenset(host for host, fitness in verdicts.items() if not fitness.faults)
             skipped[name] = []
+            # With --force, the unfit hosts remain choices for a guest that has no fit host.
             if fit or not request.force:
                 choices[name] = fit
                 skipped[name] = [fitness.faults[0] for fitness in verdicts.values() if fitness.faults]

@@ -93,7 +93,13 @@ def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
             moves.add(move)
         if _should_report_arrival(host, guest):
             arrivals.add(
-                Arrival(host, guest.topology, guest.node, guest.ported, guest.state is GuestState.RUNNING)
+                Arrival(
+                    host,
+                    guest.topology,
+                    guest.node,
+                    ported=guest.ported,
+                    running=guest.state is GuestState.RUNNING,
+                )
             )
     return DesiredReports(frozenset(moves), frozenset(arrivals))
 
@@ -118,7 +124,14 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
         candidates = _destination_candidates(host, guest)
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = next_move_number(guest.moves, guest.home, guest.base)
-            return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
+            return Move(
+                host=host,
+                topology=guest.topology,
+                node=guest.node,
+                number=number,
+                to=candidates[0],
+                base=guest.base,
+            )
         # Leave the migration record unchanged while the VM is paused for a migration.
         # Avoid database writes during a VM's downtime, because every host must process them.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
@@ -150,11 +163,12 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
     host, return only hosts that already run the VM.
     """
     is_absent = guest.state is GuestState.ABSENT
-    arrivals = [
-        arrival for arrival in guest.arrivals if arrival.host != host and (arrival.running or not is_absent)
-    ]
-    with_port = [arrival for arrival in arrivals if arrival.ported]
-    candidates = with_port if with_port or not is_absent else arrivals
+    arrivals = [arrival for arrival in guest.arrivals if arrival.host != host]
+    if is_absent:
+        running = [arrival for arrival in arrivals if arrival.running]
+        candidates = [arrival for arrival in running if arrival.ported] or running
+    else:
+        candidates = [arrival for arrival in arrivals if arrival.ported]
     return [arrival.host for arrival in candidates if arrival.running or len(candidates) == 1]
 
 

@@ -141,13 +141,17 @@ class VmStateReader:
     def _find_changed_vms(self, statuses: Mapping[str, _LocalStatus]) -> set[_Key]:
         """Return the VMs whose status or definition may have changed since the previous call."""
         last = self._last_statuses
-        changed_domains = set() if statuses is last else {name for name, _ in statuses.items() ^ last.items()}
+        changed_domains = set[str]()
+        if statuses is not last:
+            # The symmetric difference has the domains that have appeared, disappeared or changed.
+            changed_domains = {name for name, _ in statuses.items() ^ last.items()}
         keys = set[_Key]()
         for name, declared in self._declared.items():
             if name not in self._last_declared:
                 keys.update((name, node) for node in declared.by_node)
                 continue
             is_edited = declared is not self._last_declared[name]
+            # After an edit of the topology, any domain on this host may belong to another node.
             for domain in changed_domains.union(statuses if is_edited else ()):
                 keys.update((name, node) for node in declared.by_domain.get(domain, ()))
         self._last_declared = self._declared
@@ -171,8 +175,17 @@ class VmStateReader:
         moves_of = _group_by_vm(moves)
         arrivals_of = _group_by_vm(arrivals)
         return [
-            Guest(*key, home, base, GuestState.LEAVING, True, moves_of.get(key, ()), arrivals_of[key])
-            for key, (_, _, home, base) in self._look_up(arrivals_of)
+            Guest(
+                topology=topology,
+                node=node,
+                home=home,
+                base=base,
+                state=GuestState.LEAVING,
+                ported=True,
+                moves=moves_of.get((topology, node), ()),
+                arrivals=arrivals_of[topology, node],
+            )
+            for (topology, node), (_, _, home, base) in self._look_up(arrivals_of)
         ]
 
 

@@ -31,6 +31,7 @@ class FailoverTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         sockets = self._find_sockets()
+        # The current host is tried first, because False sorts before True.
         for host in sorted(sockets, key=lambda name: name != self._current_host):
             # Keep-alive is disabled, so that closing the response also closes the connection.
             transport = httpx.AsyncHTTPTransport(
@@ -41,6 +42,7 @@ class FailoverTransport(httpx.AsyncBaseTransport):
             try:
                 response = await transport.handle_async_request(request)
             except httpx.TransportError as error:
+                # Only a GET request, or a request that was never sent, can safely go to another host.
                 if request.method != "GET" and not isinstance(error, httpx.ConnectError):
                     raise Unreachable(
                         f"the daemon of host {host} stopped before it replied",

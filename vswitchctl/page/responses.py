@@ -44,7 +44,8 @@ class PageFile(NamedTuple):
 def load_file(path: Path) -> PageFile:
     plain = path.read_bytes()
     packed = gzip.compress(plain, compresslevel=6, mtime=0)
-    return PageFile(plain, packed, MEDIA_TYPES[path.suffix], f'"{hashlib.sha256(plain).hexdigest()[:16]}"')
+    short_digest = hashlib.sha256(plain).hexdigest()[:16]
+    return PageFile(plain, packed, media_type=MEDIA_TYPES[path.suffix], etag=f'"{short_digest}"')
 
 
 def file_response(file: PageFile, request: Headers, headers: Mapping[str, str]) -> Response:

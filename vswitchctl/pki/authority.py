@@ -72,10 +72,16 @@ def _inspect_certificate(
     except ValueError as error:
         return CertificateFact(path, host, f"the file is not a valid certificate: {error}")
     return CertificateFact(
-        path, host, "", common_name(cert), subject_alt_names(cert), cert.not_valid_after_utc.timestamp(),
-        None if key is None else matches_key(cert, key), None if ca is None else _is_signed(cert, ca),
+        path,
+        host,
+        unknown="",
+        name=common_name(cert),
+        names=subject_alt_names(cert),
+        expires=cert.not_valid_after_utc.timestamp(),
+        key=None if key is None else matches_key(cert, key),
+        ca=None if ca is None else _is_signed(cert, ca),
         starts=cert.not_valid_before_utc.timestamp(),
-    )  # fmt: skip
+    )
 
 
 def matches_key(certificate: x509.Certificate, key: Path) -> bool:
@@ -197,9 +203,12 @@ def issue(
     certificate = sign_certificate(ca, ca_key, key.public_key(), host, names, days)
     pem = serialization.Encoding.PEM
     return IssuedCertificate(
-        directory.ca.read_bytes(), certificate.public_bytes(pem), serialize_key(key), names,
-        certificate.not_valid_after_utc,
-    )  # fmt: skip
+        ca=directory.ca.read_bytes(),
+        certificate=certificate.public_bytes(pem),
+        key=serialize_key(key),
+        names=names,
+        expires=certificate.not_valid_after_utc,
+    )
 
 
 def rotate(directory: Directory, host: str, days: int = HOST_CERTIFICATE_DAYS) -> IssuedCertificate:
@@ -271,7 +280,7 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
     # If this host has only the CA certificate, tell the user to go to the host that has the CA key.
     if directory.ca.exists():
         host = names[0]
-        flags = address_options(names[0], names)
+        flags = address_options(host, names)
         remedy = (
             f"on the host that has the CA key, run 'VSWITCHCTL_PKI_DIR={directory.path} vswitchctl pki "
             f"issue {host}{flags}'. Then copy the archive {host}.tar to host {host}, and unpack it into the "

@@ -6,7 +6,7 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from vswitchctl.errors import UserError
 
@@ -17,7 +17,13 @@ T = TypeVar("T")
 REPLACING = threading.RLock()
 """This lock is held while the daemon replaces a certificate and its key, which match only as a pair."""
 
-Stamp = tuple[int, int, int] | None
+
+class Stamp(NamedTuple):
+    """The properties by which a change of a file is detected."""
+
+    inode: int
+    modified_ns: int
+    size: int
 
 
 class FileBackedCache(Generic[T]):
@@ -31,7 +37,7 @@ class FileBackedCache(Generic[T]):
         """Create an empty cache. `make` loads the value from `files`, and may raise UserError."""
         self._make = make
         self._files = files
-        self._known: tuple[list[Stamp], T] | None = None
+        self._cached: tuple[list[Stamp | None], T] | None = None
 
     def __call__(self) -> T:
         """Return the cached value, after reloading it if its source files have changed.
@@ -39,9 +45,11 @@ class FileBackedCache(Generic[T]):
         Raises UserError if loading fails and no earlier value is cached.
         """
         stamps = [_stamp(file) for file in self._files]
-        cached = self._known
-        if cached is not None and cached[0] == stamps:
-            return cached[1]
+        cached = self._cached
+        if cached is not None:
+            cached_stamps, cached_value = cached
+            if cached_stamps == stamps:
+                return cached_value
         try:
             with REPLACING:
                 stamps = [_stamp(file) for file in self._files]
@@ -54,14 +62,14 @@ class FileBackedCache(Generic[T]):
             LOG.warning(
                 "cannot load the changed TLS files, so the previous certificates stay in use: %s", error
             )
-            value = cached[1]
-        self._known = stamps, value
+            value = cached_value
+        self._cached = stamps, value
         return value
 
 
-def _stamp(file: Path) -> Stamp:
+def _stamp(file: Path) -> Stamp | None:
     try:
         status = file.stat()
     except OSError:
         return None
-    return status.st_ino, status.st_mtime_ns, status.st_size
+    return Stamp(status.st_ino, status.st_mtime_ns, status.st_size)

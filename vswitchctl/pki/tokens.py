@@ -98,13 +98,13 @@ class TokenService:
         secret = secrets.token_urlsafe(SECRET_BYTES)
         now = int(self._clock())
         token = StoredToken(
-            token_id,
-            wanted.name or token_id,
-            wanted.role,
-            _digest(secret),
-            now,
-            None if wanted.lifetime is None else now + wanted.lifetime,
-            wanted.tenant or "",
+            id=token_id,
+            name=wanted.name or token_id,
+            role=wanted.role,
+            digest=_digest(secret),
+            created=now,
+            expires=None if wanted.lifetime is None else now + wanted.lifetime,
+            tenant=wanted.tenant or "",
         )
         self._store.add_token(token)
         return CreatedToken(**self._view_fields(token), secret=f"{PREFIX}{token_id}_{secret}")

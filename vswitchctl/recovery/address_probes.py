@@ -80,11 +80,17 @@ def _probe_mac(topology: str, network: str) -> bytes:
     A probe must not use the VM's MAC address. Otherwise, the physical switch would send the VM's traffic to
     this host, even if the VM runs elsewhere.
     """
-    return b"\x02" + blake2b(f"{topology}/{network}".encode(), digest_size=5, key=_SECRET).digest()
+    locally_administered_unicast = b"\x02"
+    return (
+        locally_administered_unicast
+        + blake2b(f"{topology}/{network}".encode(), digest_size=5, key=_SECRET).digest()
+    )
 
 
 def _probe(mac: bytes, address: bytes) -> bytes:
+    """Build an ARP probe from 0.0.0.0 for an IPv4 address, or else a neighbour solicitation."""
     if len(address) == 4:
         return frames.arp_request(frames.Station(mac, bytes(4)), address)
-    link_local = 0xFE80 << 112 | slaac_identifier(mac.hex(":"))
+    link_local_prefix = 0xFE80 << 112  # fe80::/64
+    link_local = link_local_prefix | slaac_identifier(mac.hex(":"))
     return frames.neighbour_solicitation(frames.Station(mac, link_local.to_bytes(16)), address)

@@ -60,6 +60,7 @@ class DuplicateVms(Worker):
         self._lock = threading.Lock()
         self._admission = VmAdmission()
         self._uplink_deadline = 0.0
+        # This set has (VM's UUID, TAP device) for the running VMs that belong or belonged to this host.
         self._once_assigned: set[tuple[str, str]] = set()
         self._suspected_since: dict[str, float] = {}
 
@@ -93,6 +94,7 @@ class DuplicateVms(Worker):
 
     def _check(self) -> float | None:
         with self._lock:
+            # `admitted` has the TAP devices that may be plugged, or is None if no VM needs an admission.
             admitted = self._admission.admitted
             is_loaded = self._store.loaded
             if not is_loaded and admitted is None:
@@ -110,7 +112,8 @@ class DuplicateVms(Worker):
         self, vms: Collection[RunningVm], domains: ObservedDomains, admitted: frozenset[tuple[str, str]]
     ) -> float | None:
         """Allow each VM to be plugged, unless another host or an address probe reports a copy of the VM."""
-        if not (domains.silent or any(domain.unread for domain in domains.domains)):
+        knows_all_domains = not (domains.silent or any(domain.unread for domain in domains.domains))
+        if knows_all_domains:  # A VM that has stopped loses its admission.
             active_taps = set[tuple[str, str]]()
             for domain in domains.domains:
                 if domain.active:
@@ -165,7 +168,8 @@ class DuplicateVms(Worker):
         conflicts = {uuid: text for uuid, text in self._admission.conflicts.items() if uuid in uuids}
         ports = self._loop.snapshot().last_pass.desired.ovs.ports.values() if misplaced else ()
         plugged = {port.vif.vm_id for port in ports if port.vif is not None}
-        suspects = [vm for vm in misplaced if vm.domain.uuid in plugged - conflicts.keys()]
+        plugged_without_conflict = plugged - conflicts.keys()
+        suspects = [vm for vm in misplaced if vm.domain.uuid in plugged_without_conflict]
         self._suspected_since = {
             vm.domain.uuid: self._suspected_since.get(vm.domain.uuid, now) for vm in suspects
         }
@@ -177,7 +181,7 @@ class DuplicateVms(Worker):
                 conflicts[vm.domain.uuid] = f"the VM also runs on host {vm.host}"
             elif vm.host not in replies and is_lasting and vm.taps <= self._once_assigned:
                 conflicts[vm.domain.uuid] = f"the VM now belongs to host {vm.host}"
-        self._publish(VmAdmission(None, conflicts), suspects)
+        self._publish(VmAdmission(admitted=None, conflicts=conflicts), suspects)
         return RECHECK_INTERVAL if uuids - conflicts.keys() else None
 
     def _publish(self, admission: VmAdmission, vms: Collection[RunningVm]) -> None:

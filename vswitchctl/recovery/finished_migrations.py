@@ -1,4 +1,7 @@
-"""Seal the migrations that can no longer fail. `intent/seals.py` explains the purpose of a seal."""
+"""Seal the migrations that can no longer fail.
+
+A seal is the cluster's own record of a host's handover of a VM. `intent/seals.py` explains its purpose.
+"""
 
 from __future__ import annotations
 
@@ -32,16 +35,16 @@ class FinishedMigrations(Worker):
 
     def seal(self) -> float:
         """Seal the handovers that the previous call has seen, and return the seconds until the next call."""
-        # The worker retries sooner after an error, and must not take a fresh handover for an old one then.
+        # `_seen` stays empty if this call fails. The retry comes early, and would seal handovers too soon.
         before = self._seen
         self._seen = {}
         if not (self._local_store.connected and self._is_member()):
             return SEAL_INTERVAL
-        now = self._local_store.open_handovers()
-        for topology in sorted(now.keys() & before.keys()):
+        open_handovers = self._local_store.open_handovers()
+        for topology in sorted(open_handovers.keys() & before.keys()):
             store = self._local_store if topology in self._local_store.read() else self._site_store
             try:
-                store.seal_handovers(topology, now[topology] & before[topology])
+                store.seal_handovers(topology, open_handovers[topology] & before[topology])
             except ApplyError as error:
                 LOG.warning(
                     "topology '%s': cannot seal the finished migrations: %s",
@@ -49,5 +52,5 @@ class FinishedMigrations(Worker):
                     error,
                     extra={"topology": topology},
                 )
-        self._seen = now
+        self._seen = open_handovers
         return SEAL_INTERVAL

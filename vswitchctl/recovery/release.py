@@ -31,8 +31,10 @@ def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) ->
         )
     rows = [row for row in rows if row.domain in uuids]
     verdicts = {host: judge(host) for host in sorted({row.host for row in rows})}
-    lost = uuids - {row.domain for row in rows if not verdicts[row.host].is_dead}
+    on_living_hosts = {row.domain for row in rows if not verdicts[row.host].is_dead}
+    lost = uuids - on_living_hosts
     if not lost:
+        # Name the host of a row that is in effect, if such a host is alive.
         host = next(row.host for row in (*effective(rows), *rows) if not verdicts[row.host].is_dead)
         raise Conflict(
             f"cannot release VM '{domain}', because its host {host} is not dead: {verdicts[host].reason}",
@@ -60,7 +62,9 @@ def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) ->
 def _free_reserved_addresses(store: Database, mac: str) -> tuple[ReleasedNic, ...]:
     networks = set[tuple[str, str]]()
     for name, stored in store.read().items():
-        networks.update((name, one.network) for one in stored.reservations if one.mac == mac)
+        networks.update(
+            (name, reservation.network) for reservation in stored.reservations if reservation.mac == mac
+        )
     if networks:
         store.delete_reservations(mac)
     return tuple(

@@ -62,7 +62,7 @@ class RestartedVms(Worker):
         self._dead_hosts = dead_hosts
         self._stopped_daemons = stopped_daemons
         self._record_event = record_event
-        self._undecided: set[str] = set()
+        self._reported_hosts: set[str] = set()
         self._prune_time = 0.0
 
     def _reassign_vms(self) -> float | None:
@@ -70,11 +70,11 @@ class RestartedVms(Worker):
             return None
         waiting = self._waiting_vms()
         next_round = time.monotonic() + RECHECK_INTERVAL
-        self._undecided &= waiting.keys()
+        self._reported_hosts &= waiting.keys()
         for host in waiting:
             obstacle = self._recover_from(host)
-            if obstacle and host not in self._undecided:
-                self._undecided.add(host)
+            if obstacle and host not in self._reported_hosts:
+                self._reported_hosts.add(host)
                 LOG.warning("host %s keeps its VMs: %s", host, obstacle)
         if waiting:
             return max(0.0, next_round - time.monotonic())
@@ -127,7 +127,8 @@ class RestartedVms(Worker):
         thread = ThreadPoolExecutor(1, "liveness")
         observation = thread.submit(self._witness.observe, host)
         thread.shutdown(wait=False)
-        return observation.result().evidence if wait([observation], QUICK_REPLY_TIMEOUT).done else ""
+        finished, _ = wait([observation], QUICK_REPLY_TIMEOUT)
+        return observation.result().evidence if finished else ""
 
     def _waiting_vms(self) -> dict[str, list[Arrival]]:
         """Return the arrivals of VMs that run outside their assigned host, grouped by the assigned host."""

@@ -66,7 +66,9 @@ def find_running_vms(host: str, intent: Intent, observed: ObservedDomains) -> It
             for name, node, place, macs in (*index.get(domain.name, ()), *index.get(domain.uuid, ())):
                 taps = {(domain.uuid, nic.device) for nic in domain.interfaces if nic.mac in macs}
                 if taps:
-                    yield RunningVm(stored, name, node, domain, place or host, taps)
+                    yield RunningVm(
+                        stored=stored, name=name, node=node, domain=domain, host=place or host, taps=taps
+                    )
 
 
 def ask_for_running_nics(peers: Peers, hosts: Collection[str]) -> dict[str, set[tuple[str, str, str]]]:

@@ -82,7 +82,8 @@ class Witness:
         }
         if tunnels - snapshot.failed_ports:
             return "the host sends heartbeats in a tunnel"
-        if any(ids_of(mark(*node), senders) for node in nodes for senders in ovs.heard.values()):
+        sender_marks = (mark(topology, node) for topology, node in nodes)
+        if any(ids_of(sender, senders) for sender in sender_marks for senders in ovs.heard.values()):
             return "the host sends heartbeats on the LAN"
         # Only gateway hosts send heartbeats on a LAN, but every switch replies to a VLAN probe.
         paths = []

@@ -20,12 +20,12 @@ class FairQueue(Generic[Item]):
     def __len__(self) -> int:
         return self._length
 
-    def put(self, share: Hashable, item: Item) -> Item | None:
-        """Add an item to the queue of the sender `share`.
+    def put(self, sender: Hashable, item: Item) -> Item | None:
+        """Add an item to the queue of `sender`.
 
         If the total size limit is exceeded, remove and return the oldest item of the longest queue.
         """
-        self._queues.setdefault(share, deque()).append(item)
+        self._queues.setdefault(sender, deque()).append(item)
         self._length += 1
         if self._length <= self._size:
             return None
@@ -33,13 +33,13 @@ class FairQueue(Generic[Item]):
 
     def take(self) -> Item:
         """Remove and return the next item, serving the senders in turn. The queue must not be empty."""
-        share = next(iter(self._queues))
-        self._queues.move_to_end(share)
-        return self._take_from(share)
+        sender = next(iter(self._queues))
+        self._queues.move_to_end(sender)
+        return self._take_from(sender)
 
-    def _take_from(self, share: Hashable) -> Item:
-        item = self._queues[share].popleft()
+    def _take_from(self, sender: Hashable) -> Item:
+        item = self._queues[sender].popleft()
         self._length -= 1
-        if not self._queues[share]:
-            del self._queues[share]
+        if not self._queues[sender]:
+            del self._queues[sender]
         return item

@@ -56,10 +56,13 @@ class Latest(Generic[T]):
     def __call__(self, *arguments: Any) -> T:
         """Return the cached result, or call the function. Exceptions are not cached."""
         cached = self._known
-        if cached is None or not same(cached[0], arguments):
-            cached = (arguments, self._function(*arguments))
-            self._known = cached
-        return cached[1]
+        if cached is not None:
+            last_arguments, last_result = cached
+            if same(last_arguments, arguments):
+                return last_result
+        result = self._function(*arguments)
+        self._known = arguments, result
+        return result
 
 
 class Steady(Generic[T]):

@@ -54,7 +54,7 @@ class Worker:
         self._work = work
         self._settle = settle
         self._changed = threading.Condition()
-        self._dirty = True
+        self._is_requested = True
         self._closed = False
         self._failures = 0
         self._failing_since = 0.0
@@ -67,7 +67,7 @@ class Worker:
     def wake(self) -> None:
         """Ask the background thread to run its task again, and return without waiting."""
         with self._changed:
-            self._dirty = True
+            self._is_requested = True
             self._changed.notify()
 
     def close(self) -> None:
@@ -86,9 +86,10 @@ class Worker:
         timeout: float | None = None
         while True:
             with self._changed:
-                if self._changed.wait_for(lambda: self._dirty or self._closed, timeout) and self._settle:
+                was_woken = self._changed.wait_for(lambda: self._is_requested or self._closed, timeout)
+                if was_woken and self._settle:
                     self._changed.wait_for(lambda: self._closed, self._settle)
-                self._dirty = False
+                self._is_requested = False
                 if self._closed:
                     self._forget_failures()
                     return

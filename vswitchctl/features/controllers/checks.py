@@ -62,7 +62,9 @@ def _check_network(subject: Subject, name: str, bridge: Bridge) -> Iterator[Issu
 
 def check_interfaces(subject: Subject) -> Iterator[Issue]:
     ends = controlled_ends(subject.topology)
-    for placed in subject.interfaces if ends else ():
+    if not ends:
+        return
+    for placed in subject.interfaces:
         if placed.end not in ends:
             continue
         for key, declared in Interface.model_fields.items():
@@ -77,7 +79,9 @@ def check_interfaces(subject: Subject) -> Iterator[Issue]:
 
 def check_links(subject: Subject) -> Iterator[Issue]:
     bridges = controlled_bridges(subject.topology)
-    for wired in subject.wired if bridges else ():
+    if not bridges:
+        return
+    for wired in subject.wired:
         for end, node, peer in wired.nodes:
             problem = _link_problem(subject, wired, end, node, peer) if peer in bridges else ""
             if problem:
@@ -95,20 +99,23 @@ def _link_problem(subject: Subject, wired: WiredLink, end: str, node: Node, brid
     places = placement(topology)
     if places.get(split_end(end).node) != places.get(bridge):
         return "its links cannot leave its host"
-    member = node if has_controller(node) else topology.interface(end)
+    bridge_or_interface = node if has_controller(node) else topology.interface(end)
     network = controlled_bridges(topology)[bridge].network
-    if member is not None and network and member.network not in (None, network):
+    if bridge_or_interface is not None and network and bridge_or_interface.network not in (None, network):
         return f"it carries only network '{network}', because vswitchctl could not keep networks apart on it"
     return ""
 
 
 def check_borders(subject: Subject) -> Iterator[Issue]:
-    """Keep the traffic between managed bridges, and their loops, away from a controller."""
+    """Allow each connected group of bridges with a controller only one link to the other bridges.
+
+    With a second link, traffic between the other bridges could pass through the group, or loop through it.
+    """
     bridges = controlled_bridges(subject.topology)
     if not bridges:
         return
-    inner = [(a, b) for a, b, _ in subject.wires.trunks if a in bridges and b in bridges]
-    for group in map(set, components(inner, bridges)):
+    links_between_controlled = [(a, b) for a, b, _ in subject.wires.trunks if a in bridges and b in bridges]
+    for group in map(set, components(links_between_controlled, bridges)):
         borders = [
             wired
             for wired in subject.wired

@@ -58,7 +58,8 @@ def list_handovers(change: HostChange) -> Iterator[InterruptionView]:
     old = change.before.topology
     new = change.after.topology
     controlled = controlled_bridges(new)
-    for name in sorted(controlled_bridges(old).keys() ^ controlled.keys()):
+    gained_or_lost_controller = controlled_bridges(old).keys() ^ controlled.keys()
+    for name in sorted(gained_or_lost_controller):
         if type(old.nodes.get(name)) is not Bridge or type(new.nodes.get(name)) is not Bridge:
             continue
         installer = "its controller" if name in controlled else "vswitchctl"
