@@ -57,6 +57,8 @@ FROM_GATEWAY = 100
 PLAIN = 0
 
 
+# In the templates, the variable "gateway" is the MAC address that all hosts share, and "mac" is this host's
+# MAC address on the LAN. "watch" is the patch port that sends and receives the heartbeats.
 _IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
 _OUT: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
 _FROM_GATEWAY: Match = {**_OUT, f.ETH_SRC: Var("gateway")}
@@ -68,18 +70,19 @@ def _next_table(port: SwitchPort) -> Table:
     return CT_FROM if port.limits is None else QOS_FROM
 
 
-_FROM = {
-    after: Template(LAN_FROM, DEFAULT, {f.IN_PORT: Var("port")}, goto=after) for after in (CT_FROM, QOS_FROM)
+_FROM_UPLINK = {
+    next_table: Template(LAN_FROM, DEFAULT, {f.IN_PORT: Var("port")}, goto=next_table)
+    for next_table in (CT_FROM, QOS_FROM)
 }
 _TO_LOCAL_GATEWAY = {
-    after: Template(
+    next_table: Template(
         LAN_FROM,
         TO_GATEWAY,
         {**_IN, f.ETH_DST: Var("mac")},
         [set_field(f.ETH_DST, Var("gateway"))],
-        goto=after,
+        goto=next_table,
     )
-    for after in (CT_FROM, QOS_FROM)
+    for next_table in (CT_FROM, QOS_FROM)
 }
 # A physical switch floods frames for the gateway if it has forgotten the gateway's MAC address.
 # Standby hosts drop frames for the gateway's shared MAC address, so that only the active host routes them.
@@ -112,7 +115,7 @@ _ANNOUNCED_BY_ANOTHER = Template(
 _CCM: Match = {f.ETH_TYPE: f.ETH_TYPE_CFM, f.ETH_DST: CCM_DESTINATION}
 _RECEIVE_HEARTBEAT = Template(LAN_FROM, HEARTBEAT, {f.IN_PORT: Var("port"), **_CCM}, [output(Var("watch"))])
 _STRAY = Template(LAN_FROM, STRAY, {f.IN_PORT: Var("port"), **_CCM})
-# Heartbeats count in every routed network, so no endpoint may send one to the LAN.
+# Other hosts accept heartbeats in every routed network, so drop those that an endpoint sends to the LAN.
 _FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_CCM})
 
 
@@ -141,7 +144,7 @@ _PLAIN = {
     True: Template(LAN_TO, PLAIN, _OUT, [*_output_actions(True), pop_vlan()]),
 }
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
-_OWN_SHA = set_field(f.ARP_SHA, Var("mac"))
+_SET_ARP_SENDER_MAC = set_field(f.ARP_SHA, Var("mac"))
 _ADVERTISEMENT: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NA}
 _ANNOUNCEMENT: dict[int, Match] = {
     4: {**_ARP, f.ARP_TPA: Var("address")},
@@ -150,13 +153,13 @@ _ANNOUNCEMENT: dict[int, Match] = {
 _REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
 _SOLICITATION: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NS}
 _FRAMES = _output_templates(FROM_GATEWAY, {})
-_ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
+_ARPS = _output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
-_GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
+_GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
 # Keep the gateway's IP address out of the ARP and ND requests that go to the LAN.
 # Send ARP requests from 0.0.0.0, which all operating systems accept (RFC 5227 section 1.1).
 # Send neighbour solicitations from a link-local address.
-_PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
+_PROBES = _output_templates(REQUEST, _REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
 )
@@ -189,38 +192,41 @@ def _divide_addresses(gateway: LanGateway) -> tuple[list[tuple[int, int]], list[
     return local, shared + remote
 
 
-def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
-    """Yield the flows that connect the gateway of one network to one uplink."""
-    mark = cookie(gateway.owner)
+def gateway_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
+    """Yield the flows that connect the gateway of one network to one uplink.
+
+    `next_table` is the table in which the frames from the uplink continue.
+    """
+    flow_cookie = cookie(gateway.owner)
     uplink = {"port": gateway.ofport, "network": gateway.tag}
-    yield _TO_LOCAL_GATEWAY[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
+    yield _TO_LOCAL_GATEWAY[next_table](flow_cookie, **uplink, mac=gateway.mac, gateway=gateway.gateway)
     tagged = gateway.vid is not None
     variables = {**uplink, "gateway": gateway.gateway, "mac": gateway.mac}
     if gateway.vid is not None:
         variables["vid"] = VID_PRESENT | gateway.vid
     versions = {version for version, _ in gateway.addresses}
-    yield _FRAMES[tagged](mark, **variables)
+    yield _FRAMES[tagged](flow_cookie, **variables)
     if 4 in versions:
-        yield _ARPS[tagged](mark, **variables)
-        yield _PROBES[tagged](mark, **variables)
+        yield _ARPS[tagged](flow_cookie, **variables)
+        yield _PROBES[tagged](flow_cookie, **variables)
     if 6 in versions:
-        yield _ADVERTISEMENTS[tagged](mark, **variables)
-        yield _LOCAL_SOLICITATIONS[tagged](mark, **variables, address=link_local(gateway.mac))
+        yield _ADVERTISEMENTS[tagged](flow_cookie, **variables)
+        yield _LOCAL_SOLICITATIONS[tagged](flow_cookie, **variables, address=link_local(gateway.mac))
     for version, address in gateway.addresses:
         if version == 6:
-            yield _ANNOUNCED_BY_ANOTHER(mark, **uplink, address=address)
+            yield _ANNOUNCED_BY_ANOTHER(flow_cookie, **uplink, address=address)
     announced_ips, suppressed_ips = _divide_addresses(gateway)
     for version, address in announced_ips:
         if version == 4:
-            yield _GRATUITOUS[tagged](mark, **variables, address=address)
+            yield _GRATUITOUS[tagged](flow_cookie, **variables, address=address)
     if not gateway.answers:
-        yield _DROP_ON_STANDBY(mark, **uplink, gateway=gateway.gateway)
+        yield _DROP_ON_STANDBY(flow_cookie, **uplink, gateway=gateway.gateway)
         if 6 in versions:
-            yield _DROP_ANNOUNCEMENT[6](mark, **uplink, gateway=gateway.gateway)
+            yield _DROP_ANNOUNCEMENT[6](flow_cookie, **uplink, gateway=gateway.gateway)
     for version, address in suppressed_ips:
-        yield _DROP_REQUEST[version](mark, **uplink, address=address)
+        yield _DROP_REQUEST[version](flow_cookie, **uplink, address=address)
         if version == 4:
-            yield _DROP_ANNOUNCEMENT[4](mark, **uplink, gateway=gateway.gateway, address=address)
+            yield _DROP_ANNOUNCEMENT[4](flow_cookie, **uplink, gateway=gateway.gateway, address=address)
 
 
 def lan_flows(
@@ -235,7 +241,7 @@ def lan_flows(
     for port in ports:
         if port.ofport in heartbeat_ports:
             continue
-        yield _FROM[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
+        yield _FROM_UPLINK[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
         yield _STRAY(cookie(port.owner), port=port.ofport)
         yield _FORGED(cookie(port.owner), port=port.ofport)
         for membership in port.memberships:
@@ -246,10 +252,10 @@ def lan_flows(
     for gateway in gateways:
         yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:
-        mark = cookie(watch.owner)
-        yield _RECEIVE_HEARTBEAT(mark, port=watch.uplink, watch=watch.ofport)
+        flow_cookie = cookie(watch.owner)
+        yield _RECEIVE_HEARTBEAT(flow_cookie, port=watch.uplink, watch=watch.ofport)
         copies = [_heartbeat_copy(watch.uplink, vid, watch.mac) for vid in watch.vids]
-        yield flow(LAN_FROM, HEARTBEAT, {f.IN_PORT: watch.ofport}, copies, cookie=mark)
+        yield flow(LAN_FROM, HEARTBEAT, {f.IN_PORT: watch.ofport}, copies, cookie=flow_cookie)
 
 
 def _heartbeat_copy(uplink: int, vid: int | None, mac: int) -> Action:

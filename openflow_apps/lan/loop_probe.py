@@ -26,6 +26,7 @@ def loop_probe(mac: int, to: int) -> bytes:
     `to` must be an unused MAC address, so that switches flood the frame. Do not use broadcast, because storm
     control may drop it.
     """
+    # The header consists of a skip count, the message type and a receipt number.
     payload = pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back"
     frame = frames.ethernet_frame(mac.to_bytes(6), to.to_bytes(6), LOOPBACK, payload)
     return frame.ljust(frames.MIN_FRAME_BYTES, b"\0")

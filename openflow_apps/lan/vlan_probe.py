@@ -66,18 +66,21 @@ _STRAY = Template(CLASSIFY, STRAY, {**_ARRIVING, **_ANY_PROBE})
 _FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_ANY_PROBE})
 
 
-def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow]:
-    """Yield the flows that handle VLAN probes on one uplink. `mark` is the cookie of the flows."""
+def probe_flows(flow_cookie: int, port: int, responder: VlanResponder) -> Iterator[Flow]:
+    """Yield the flows that handle VLAN probes on one uplink. `flow_cookie` is the cookie of the flows."""
     for vid in responder.vids:
         match_vid = 0 if vid is None else VID_PRESENT | vid
-        yield _REQUEST(mark, port=port, vid=match_vid, mac=RESPONDER | responder.station)
-    yield _REPLY(mark, port=port, mac=PROBER | responder.station)
-    yield _STRAY(mark, port=port)
-    yield _FORGED(mark, port=port)
+        yield _REQUEST(flow_cookie, port=port, vid=match_vid, mac=RESPONDER | responder.station)
+    yield _REPLY(flow_cookie, port=port, mac=PROBER | responder.station)
+    yield _STRAY(flow_cookie, port=port)
+    yield _FORGED(flow_cookie, port=port)
 
 
 def request(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
-    """Return a VLAN probe that leaves through `port`. The reply will contain the same `token`."""
+    """Return a VLAN probe that leaves through `port`. The reply will contain the same `token`.
+
+    `station` and `peer_station` are the 32-bit numbers that identify the local and the remote uplink.
+    """
     frame, actions = _build_request(port, vid, station, peer_station)
     return PacketOut((frame + token).ljust(64, b"\0"), actions)
 
@@ -94,7 +97,7 @@ def _build_request(port: int, vid: int | None, station: int, peer_station: int) 
 
 
 def notice(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
-    """Return a reply that no probe has asked for, which brings `token` to the daemon of another host."""
+    """Return an unsolicited probe reply, which delivers `token` to the daemon of another host."""
     source = (RESPONDER | station).to_bytes(6)
     destination = (PROBER | peer_station).to_bytes(6)
     frame = frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid)
@@ -103,7 +106,8 @@ def notice(port: int, vid: int | None, station: int, peer_station: int, token: b
 
 def local_probe(token: bytes) -> PacketOut:
     """Return a test packet that checks whether the local switch can send packets to the daemon."""
-    return PacketOut(request(0, None, 0, 0, token).data, encoded(punt(Opcode.VLAN_PROBE)))
+    frame = request(port=0, vid=None, station=0, peer_station=0, token=token).data
+    return PacketOut(frame, encoded(punt(Opcode.VLAN_PROBE)))
 
 
 def token_of(frame: bytes) -> bytes:

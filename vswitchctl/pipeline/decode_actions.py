@@ -22,6 +22,29 @@ _PORT_NAMES = {
 """The names of the reserved ports (OpenFlow 1.4.1 section 7.2.1)."""
 
 
+_EXPERIMENTER = 0xFFFF
+"""The type of a vendor's action. The vendor ID is at byte 4, the subtype at 8, and the arguments at 10."""
+
+_NO_TABLE = 0xFF
+
+# The flags of a NAT action.
+_NAT_SRC = 1
+_NAT_DST = 2
+_NAT_PERSISTENT = 4
+
+_NAT_BOUNDS = ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2))
+"""The presence bit and the size of the minimum and the maximum IPv4 address, IPv6 address and port."""
+
+# The property types of a controller action.
+_CONTROLLER_USERDATA = 3
+_CONTROLLER_METER_ID = 5
+
+# The constants of a learn action: a flag, and two kinds of flow_mod_spec. The third kind is a match.
+_LEARN_DELETE_LEARNED = 2
+_SPEC_LOAD = 1
+_SPEC_OUTPUT = 2
+
+
 def actions_text(data: bytes) -> str:
     """Decode a list of actions into comma-separated text.
 
@@ -29,9 +52,10 @@ def actions_text(data: bytes) -> str:
     """
     texts: list[str] = []
     while data:
+        # An action starts with its type and its length, of 2 bytes each, and has at least 8 bytes.
         length = int.from_bytes(data[2:4], "big")
         action = data[: max(length, 8)]
-        texts.append(_decode_action(action, len(data) >= length >= 8))
+        texts.append(_decode_action(action, complete=8 <= length <= len(data)))
         data = data[len(action) :]
     return ",".join(texts)
 
@@ -40,7 +64,7 @@ def _decode_action(action: bytes, complete: bool) -> str:
     kind = int.from_bytes(action[:2], "big")
     try:
         decode = _ACTIONS.get(kind) if complete else None
-        if kind == 0xFFFF and complete and unpack_from(">I", action, 4)[0] == NICIRA:
+        if kind == _EXPERIMENTER and complete and unpack_from(">I", action, 4)[0] == NICIRA:
             decode = _NICIRA.get(unpack_from(">H", action, 8)[0])
         return decode(action) if decode else f"action:0x{action.hex()}"
     except (StructError, KeyError, ValueError):
@@ -49,6 +73,7 @@ def _decode_action(action: bytes, complete: bool) -> str:
 
 def _find_field(header: int) -> Field:
     """Return the field for an OXM header. Raises KeyError if the pipeline has no such field."""
+    # The low 9 bits hold the length and the mask flag, and do not identify the field.
     return BY_HEADER[header & ~0x1FF]
 
 
@@ -67,6 +92,7 @@ def _read_subfield(action: bytes, start: int, width: int) -> str:
 
 
 def _ofs_nbits(header: int, packed: int) -> str:
+    """Format a subfield. The low 6 bits of `packed` hold the width minus 1, and the rest the offset."""
     return _subfield(header, packed >> 6, (packed & 0x3F) + 1)
 
 
@@ -129,22 +155,22 @@ def _nat(action: bytes) -> str:
     flags, present = unpack_from(">HH", action, 12)
     offset = 16
     bounds = list[int | str]()
-    for bit, length in ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2)):
+    for bit, length in _NAT_BOUNDS:
         if present & bit:
             value = action[offset : offset + length]
             offset += length
             bounds.append(int.from_bytes(value) if length == 2 else str(ip_address(value)))
-    if not flags & 3:
+    if not flags & (_NAT_SRC | _NAT_DST):
         return "nat"
     addresses = "-".join(bound for bound in bounds if isinstance(bound, str))
     ports = "-".join(str(bound) for bound in bounds if isinstance(bound, int))
     if ports and ":" in addresses:
         addresses = f"[{addresses}]"
-    side = "src" if flags & 1 else "dst"
-    text = f"{side}={addresses}"
+    direction = "src" if flags & _NAT_SRC else "dst"
+    text = f"{direction}={addresses}"
     if ports:
         text += f":{ports}"
-    if flags & 4:
+    if flags & _NAT_PERSISTENT:
         text += ",persistent"
     return f"nat({text})"
 
@@ -152,7 +178,7 @@ def _nat(action: bytes) -> str:
 def _ct(action: bytes) -> str:
     flags, source, zone, table = unpack_from(">HIHB", action, 10)
     words = [word for bit, word in ((1, "commit"), (2, "force")) if flags & bit]
-    if table != 0xFF:
+    if table != _NO_TABLE:
         words.append(f"table={table}")
     words.append(f"zone={_ofs_nbits(source, zone) if source else zone}")
     inner = action[24:]
@@ -172,11 +198,11 @@ def _ct(action: bytes) -> str:
 def _controller(action: bytes) -> str:
     """Decode a controller action. Raises KeyError for properties other than userdata and a meter ID."""
     kind, length = unpack_from(">HH", action, 16)
-    if kind != 3 or not 4 <= length <= len(action) - 16:
+    if kind != _CONTROLLER_USERDATA or not 4 <= length <= len(action) - 16:
         raise KeyError(kind)
     padded_length = (length + 7) // 8 * 8
     rest = action[16 + padded_length :]
-    if rest and (len(rest) != 8 or unpack_from(">HH", rest) != (5, 8)):
+    if rest and (len(rest) != 8 or unpack_from(">HH", rest) != (_CONTROLLER_METER_ID, 8)):
         raise KeyError(kind)
     meter = f",meter_id={int.from_bytes(rest[4:], 'big')}" if rest else ""
     return f"controller(userdata={action[20 : 16 + length].hex('.')}{meter})"
@@ -199,6 +225,7 @@ def _check_pkt_larger(action: bytes) -> str:
 def _multipath(action: bytes) -> str:
     """Decode a multipath action. Raises KeyError unless it hashes the source address with modulo_n."""
     fields, basis, algorithm, max_link, argument, packed, header = unpack_from(">HH2xHHI2xHI", action, 10)
+    # 4 stands for nw_src, and 0 for modulo_n.
     if (fields, algorithm) != (4, 0):
         raise KeyError(fields)
     return f"multipath(nw_src,{basis},modulo_n,{max_link + 1},{argument},{_ofs_nbits(header, packed)})"
@@ -206,6 +233,7 @@ def _multipath(action: bytes) -> str:
 
 def _learn(action: bytes, specs_at: int = 32) -> str:
     idle, hard, priority, cookie, flags, table = unpack_from(">HHHQHB", action, 10)
+    # Only the longer variant of the action (NXAST_LEARN2) has a limit.
     limit = unpack_from(">I", action, 32)[0] if specs_at > 32 else 0
     head = [f"table={table}"]
     timeouts = (("idle_timeout", idle), ("hard_timeout", hard))
@@ -213,14 +241,14 @@ def _learn(action: bytes, specs_at: int = 32) -> str:
     head += [f"priority={priority}", f"cookie={cookie:#x}"]
     if limit:
         head.append(f"limit={limit}")
-    if flags & 2:
+    if flags & _LEARN_DELETE_LEARNED:
         head.append("delete_learned")
     arguments = [*head, *_decode_learn_specs(action, specs_at)]
     return f"learn({','.join(arguments)})"
 
 
 def _learn2(action: bytes) -> str:
-    return _learn(action, 40)
+    return _learn(action, specs_at=40)
 
 
 def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
@@ -243,12 +271,12 @@ def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
         else:
             src = _read_subfield(action, offset, width)
             offset += 6
-        if kind == 2:
+        if kind == _SPEC_OUTPUT:
             yield f"output:{src}"
             continue
         dst = _read_subfield(action, offset, width)
         offset += 6
-        yield f"load:{src}->{dst}" if kind == 1 else f"{dst}={src}"
+        yield f"load:{src}->{dst}" if kind == _SPEC_LOAD else f"{dst}={src}"
 
 
 _ACTIONS: dict[int, Callable[[bytes], str]] = {

@@ -36,7 +36,7 @@ def assertion_issues(
     failed = {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}
     if failed:
         former = decide_stored_assertions(stored.topology)
-        tolerated = {(one.text, outcome.status) for one, outcome in former.items()}
+        tolerated = {(entry.text, outcome.status) for entry, outcome in former.items()}
         is_restored = is_rollback()
         for placed, outcome in failed.items():
             issue = assertion_issue(placed, outcome, sources)
@@ -56,9 +56,14 @@ def _edited_group_warnings(
     edited = {name for name, group in before.groups.items() if topology.groups.get(name) != group}
     stored = {placed.text for placed in list_assertions(before.expect)}
 
-    def with_former_group(side: Selector) -> Selector:
-        return side.model_copy(update={"group": f"former {side.group}"}) if side.group in edited else side
+    def with_former_group(selector: Selector) -> Selector:
+        return (
+            selector.model_copy(update={"group": f"former {selector.group}"})
+            if selector.group in edited
+            else selector
+        )
 
+    # Check each assertion again with the old members, which are added as groups named "former NAME".
     groups = {**topology.groups, **{f"former {name}": before.groups[name] for name in edited}}
     for placed in holding:
         if placed.text not in stored:
@@ -67,7 +72,7 @@ def _edited_group_warnings(
         former = placed.assertion.model_copy(update=sides)
         if former == placed.assertion:
             continue
-        variant = _asserting(topology, [placed._replace(assertion=former)])
+        variant = _with_only_assertions(topology, [placed._replace(assertion=former)])
         for _, reason in _find_broken(variant.model_copy(update={"groups": groups}), sources):
             message = f"the assertion '{placed.text}' holds only because its group changes: {reason}"
             yield Issue((), message, severity="warning")
@@ -79,9 +84,11 @@ def _dropped_assertion_warnings(
     """Warn about each stored assertion that the change both drops and breaks, as a rollback may do."""
     kept = {placed.text for placed in list_assertions(topology.expect)}
     dropped = [
-        one for one in list_assertions(before.expect) if one.text not in kept and _applies(one, topology)
+        entry
+        for entry in list_assertions(before.expect)
+        if entry.text not in kept and _applies(entry, topology)
     ]
-    for placed, reason in _find_broken(_asserting(topology, dropped), sources):
+    for placed, reason in _find_broken(_with_only_assertions(topology, dropped), sources):
         message = f"the change drops the assertion '{placed.text}' and breaks it: {reason}"
         yield Issue((), message, severity="warning")
 
@@ -95,11 +102,11 @@ def _find_broken(topology: Topology, sources: Mapping[str, str]) -> Iterator[tup
 
 def _applies(placed: PlacedAssertion, topology: Topology) -> bool:
     """Check whether the objects that an assertion names still exist."""
-    return not any(check_assertion_names(Subject(_asserting(topology, [placed]))))
+    return not any(check_assertion_names(Subject(_with_only_assertions(topology, [placed]))))
 
 
-def _asserting(topology: Topology, assertions: list[PlacedAssertion]) -> Topology:
+def _with_only_assertions(topology: Topology, assertions: list[PlacedAssertion]) -> Topology:
     lists: dict[str, object] = {
-        kind: tuple(one.assertion for one in assertions if one.kind == kind) for kind in ASSERTION_KINDS
+        kind: tuple(entry.assertion for entry in assertions if entry.kind == kind) for kind in ASSERTION_KINDS
     }
     return topology.model_copy(update={"expect": Expect().model_copy(update=lists)})

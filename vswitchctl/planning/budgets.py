@@ -17,7 +17,11 @@ def with_budgets(intent: Intent, new: Stored, view: PlanView, desired: DesiredSt
     """Add the impact on a host to its plan. The host that has received the request adds the traffic."""
     name = new.topology.name
     old = intent[name].topology if name in intent else Topology(name=name)
-    replugged = {c.entity for c in view.changes if c.kind in PORT_CHANGE_KINDS and c.action != "add"}
+    replugged = {
+        change.entity
+        for change in view.changes
+        if change.kind in PORT_CHANGE_KINDS and change.action != "add"
+    }
     impact = ImpactView(
         gained=0,
         lost=0,

@@ -24,6 +24,7 @@ def as_warning(finding: Finding, code: str = VALIDATION) -> WarningView:
 def locate(issue: Issue, merged: Merged) -> Finding:
     """Add the file and the line to an issue, and adapt it to what the user has submitted."""
     topology = merged.topology
+    # The (node, interface) pairs that the issue concerns. The interface is empty for a whole node.
     ends: list[tuple[str, str]] = []
     match issue.path:
         case ("links", int(number), *_):

@@ -69,19 +69,25 @@ class ClusterOperations:
         # Ignore hosts that an earlier change removed from the topology, because they may never respond.
         dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
         removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
-        # If nothing has changed, all reports are old ones, and they outlive the hosts that wrote them.
+        # If nothing has changed, all reports are old, and may come from hosts that have died since. If none
+        # of the hosts replies, ignore the reports instead of claiming success.
         reported = {host for host, report in reports if report.generation >= stored.generation}
         is_abandoned = not here and stored.hosts <= reported and all(map(is_silent, stored.hosts))
         silent = stored.hosts if is_abandoned else frozenset[str]()
-        return self._follow(view, _AffectedHosts(stored.hosts - {self._host}, removed_hosts, here, silent))
+        return self._follow(
+            view,
+            _AffectedHosts(hosts=stored.hosts - {self._host}, left=removed_hosts, here=here, silent=silent),
+        )
 
     def destroy(self, stored: Stored, since: int) -> OperationView:
         """Start tracking the removal of a topology from all of its hosts."""
         view = self._operations.begin("destroy", stored.topology.name, stored.generation, since)
-        return self._follow(view, _AffectedHosts(frozenset(), stored.hosts - {self._host}, here=True))
+        return self._follow(
+            view, _AffectedHosts(hosts=frozenset(), left=stored.hosts - {self._host}, here=True)
+        )
 
     def _follow(self, view: OperationView, affected: _AffectedHosts) -> OperationView:
-        if not affected.hosts | affected.left:
+        if not affected.hosts and not affected.left:
             return view
         with self._lock:
             self._affected[view.id] = affected
@@ -97,15 +103,15 @@ class ClusterOperations:
             return view
         return self._combine(view, affected, self._database.reports(view.topology))
 
-    def _combine(self, own: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
+    def _combine(self, local: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
         """Combine the progress of all hosts. A host that a later change has removed will never report."""
         unreported = affected.hosts - reports.keys()
         if unreported:
-            stored = self._database.read().get(own.topology)
-            if stored is None or stored.generation > own.generation:
+            stored = self._database.read().get(local.topology)
+            if stored is None or stored.generation > local.generation:
                 removed = unreported - (stored.hosts if stored else frozenset())
                 affected = replace(affected, hosts=affected.hosts - removed, left=affected.left | removed)
-        return _combine_progress(own, affected, reports)
+        return _combine_progress(local, affected, reports)
 
     def is_here_alone(self, operation_id: str) -> bool:
         """Check whether an operation, such as an apply, affects only the local host.
@@ -131,6 +137,7 @@ class ClusterOperations:
             remaining = deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
+            # Elapsed time alone does not count as progress.
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
                 return view
             if affected.here and local_view.state not in FINISHED:
@@ -146,23 +153,23 @@ def _host_progress(host: str, affected: _AffectedHosts, reports: Reports, genera
     return _apply_progress(host, report, generation)
 
 
-def _combine_progress(own: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
+def _combine_progress(local_view: OperationView, affected: _AffectedHosts, reports: Reports) -> OperationView:
     hosts = sorted(affected.hosts | affected.left)
-    others = tuple(_host_progress(host, affected, reports, own.generation) for host in hosts)
+    others = tuple(_host_progress(host, affected, reports, local_view.generation) for host in hosts)
     states = {progress.state for progress in others}
     if affected.here:
-        states.add(own.state)
-    errors = own.errors if affected.here else ()
+        states.add(local_view.state)
+    errors = local_view.errors if affected.here else ()
     errors += tuple(
         f"{progress.host}: {progress.reason}"
         for progress in others
         if progress.state is OperationState.FAILED
     )
     state = _overall_state(states)
-    step = own.step if affected.here and own.state not in FINISHED else state.value
+    step = local_view.step if affected.here and local_view.state not in FINISHED else state.value
     if state is OperationState.RUNNING and step == state.value:
         step = "waiting for " + ", ".join(progress.host for progress in others if progress.state is state)
-    return own.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
+    return local_view.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
 
 
 def _overall_state(states: set[OperationState]) -> OperationState:

@@ -11,7 +11,7 @@ from vswitchctl.topology.queries.controllers import controlled_bridges
 
 
 def _controllers(stored: Stored) -> dict[str, tuple[str | None, str]]:
-    """Return the controller and the host of each bridge. The key `host` is often absent."""
+    """Return the controller and the host of each controlled bridge. The default is the topology's home."""
     controllers = {}
     for name, bridge in controlled_bridges(stored.topology).items():
         host = placement(stored.topology).get(name) or stored.home

@@ -81,7 +81,10 @@ def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[WarningView
 
 
 def _only_joins_or_leaves(change: Change) -> bool:
-    """Check for an external namespace, which a plan must not seem to create or delete."""
+    """Check whether a change adds or removes an external namespace.
+
+    Such a namespace is only connected or disconnected, so the plan must not list it as created or deleted.
+    """
     if change.kind is not Kind.NAMESPACE or change.action is Action.CHANGE:
         return False
     return bool((change.desired or change.observed).external)
@@ -106,14 +109,18 @@ def build_host_plan(
     name = stored.topology.name
     with loop.paused():
         wiring = loop.preview.diff_devices(desired, netlink, ovs)
-    changes = [c for c in wiring if c.owner.topology == name and not _only_joins_or_leaves(c)]
-    released = {str(c.key) for c in changes if c.kind is Kind.TAP and c.action is Action.REMOVE}
+    changes = [
+        change for change in wiring if change.owner.topology == name and not _only_joins_or_leaves(change)
+    ]
+    released = {
+        str(change.key) for change in changes if change.kind is Kind.TAP and change.action is Action.REMOVE
+    }
     if released and vms is not None:
         warnings += tuple(lost_limit_warnings(released, vms))
     warnings += (*host_port_warnings(changes, netlink), *stranded_process_warnings(changes))
     views = [change_view(change, stored.sources) for change in changes]
     counts = []
-    foreign = [f"{f.kind} {f.name}" for f in ovs.foreign]
+    foreign = [f"{item.kind} {item.name}" for item in ovs.foreign]
     existing_bridges = {bridge for bridge, spec in ovs.owned.bridges.items() if spec.owner.topology == name}
     desired_bridges = {
         bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name
@@ -121,21 +128,26 @@ def build_host_plan(
     for bridge in sorted(existing_bridges | desired_bridges):
         meters = loop.meters(bridge) if bridge in existing_bridges else None
         declared = desired.meters.get(bridge, {})
-        change = diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
-        views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
+        meter_delta = (
+            diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
+        )
+        views.extend(meter_changes(bridge, meter_delta, desired.meter_owners, stored))
         if meters is not None:
             foreign += [f"meter {bridge}:{meter_id}" for meter_id in meters.foreign]
         with loop.paused():
             observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
-            delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
-        if delta:
+            flow_delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
+        if flow_delta:
             counts.append(
                 FlowCount(
-                    bridge=bridge, add=len(delta.add), change=len(delta.change), remove=len(delta.remove)
+                    bridge=bridge,
+                    add=len(flow_delta.add),
+                    change=len(flow_delta.change),
+                    remove=len(flow_delta.remove),
                 )
             )
         if flows:
-            views.extend(flow_changes(bridge, delta, desired, stored))
+            views.extend(flow_changes(bridge, flow_delta, desired, stored))
     return PlanView(
         topology=name,
         generation=stored.generation,

@@ -33,7 +33,11 @@ _NOUNS: Final = {"tag": "VLAN tag", "vlan": "VLAN tag", "vni": "VNI"}
 
 
 class Numbers(NamedTuple):
-    """The numbers of a changed topology, the travelling numbers that it frees, and warnings about reuse."""
+    """The numbers of a changed topology, the travelling numbers that it frees, and warnings about reuse.
+
+    A travelling number is one on which all hosts must agree, such as a VNI. It must not be reused while a
+    lagging host, which has not applied the change yet, still uses it for its former owner.
+    """
 
     tags: Mapping[str, int]
     zones: Mapping[str, int]
@@ -62,39 +66,42 @@ def _allocate(
     check_claims(topology, home, claims)
     travelling = travelling_numbers(before)
     freed = [_relevant_part(record, topology.name) for record in all_freed]
+    # `held` has the numbers of each kind that must not be given to a new owner.
     held = defaultdict[str, set[int]](set)
     for kind, value in chain(travelling, *(record.owners for record in freed)):
         held[kind].add(value)
     held["zone"].update(nic.zone for nics in members.values() for nic in nics)
     held["meter"].update(nic.meter for nic in members.get(topology.name, ()))
     # An object that passes to another tenant is a new owner, although it has the same name.
-    networks = _with_new_tenant(_network_tenants(before.topology), _network_tenants(topology))
-    endpoints = _with_new_tenant(_endpoint_tenants(before.topology), _endpoint_tenants(topology))
+    passed_networks = _with_new_tenant(_network_tenants(before.topology), _network_tenants(topology))
+    passed_endpoints = _with_new_tenant(_endpoint_tenants(before.topology), _endpoint_tenants(topology))
 
     def kept(kind: str, numbers: Mapping[str, int], given_up: set[str]) -> dict[str, int]:
+        """Return the numbers that objects keep or get back, and add the numbers of `given_up` to `held`."""
         held[kind].update(numbers[name] for name in given_up if name in numbers)
         current = {name: number for name, number in numbers.items() if name not in given_up}
         return _returning_networks(topology, kind, freed, set(numbers.values())) | current
 
     moved = _moved_with_shared_zone(before, topology)
     try:
-        tags = allocate_tags(topology, kept("tag", before.tags, networks), held["tag"])
-        vnis = allocate_vnis(topology, kept("vni", before.vnis, networks), claims.vnis(), held["vni"])
-        kept_zones = kept("zone", before.zones, endpoints | moved) | _renamed_routers(before, topology)
+        tags = allocate_tags(topology, kept("tag", before.tags, passed_networks), held["tag"])
+        vnis = allocate_vnis(topology, kept("vni", before.vnis, passed_networks), claims.vnis(), held["vni"])
+        kept_zones = kept("zone", before.zones, passed_endpoints | moved) | _renamed_routers(before, topology)
         zones = allocate_zones(topology, kept_zones, claims.zones(), held["zone"], home)
-        meters = allocate_meters(topology, kept("meter", before.meters, endpoints), held["meter"])
+        meters = allocate_meters(topology, kept("meter", before.meters, passed_endpoints), held["meter"])
     except NoNumberLeft as error:
         if not travelling and not freed:
             raise
         raise NoNumberLeft(error.message, f"{error.remedy}. {_explain_held_numbers(freed)}") from error
     owners = travelling_numbers(Stored(topology, 0, tags, zones=zones, vnis=vnis))
+    # Reuse the old mappings if they are unchanged, because caches compare them by identity.
     return Numbers(
-        before.tags if tags == before.tags else tags,
-        before.zones if zones == before.zones else zones,
-        before.meters if meters == before.meters else meters,
-        before.vnis if vnis == before.vnis else vnis,
-        {number: owner for number, owner in travelling.items() if owners.get(number) != owner},
-        tuple(dict.fromkeys(_reuse_warnings(topology.name, travelling, owners, freed))),
+        tags=before.tags if tags == before.tags else tags,
+        zones=before.zones if zones == before.zones else zones,
+        meters=before.meters if meters == before.meters else meters,
+        vnis=before.vnis if vnis == before.vnis else vnis,
+        freed={number: owner for number, owner in travelling.items() if owners.get(number) != owner},
+        warnings=tuple(dict.fromkeys(_reuse_warnings(topology.name, travelling, owners, freed))),
     )
 
 
@@ -126,12 +133,12 @@ def _moved_with_shared_zone(before: Stored, topology: Topology) -> set[str]:
 
     They give up their zone, so that an interface which has not changed keeps its connections.
     """
-    hosts = zone_users(before.topology)
-    users = Counter(before.zones.values())
+    former_hosts = zone_users(before.topology)
+    user_counts = Counter(before.zones.values())
     return {
         user
         for user, host in zone_users(topology).items()
-        if hosts.get(user, host) != host and users[before.zones.get(user, 0)] > 1
+        if former_hosts.get(user, host) != host and user_counts[before.zones.get(user, 0)] > 1
     }
 
 
@@ -158,6 +165,7 @@ def _returning_networks(
         for number, owner in record.owners.items():
             if number.kind == kind and number.value not in used:
                 owners[number.value].add((record.topology, owner))
+    # A number can be given back only if it had exactly one former owner.
     numbers = {users.pop(): value for value, users in owners.items() if len(users) == 1}
     keys = {name: (topology.name, describe_network(topology, name)) for name in topology.networks}
     return {name: numbers[key] for name, key in keys.items() if key in numbers}

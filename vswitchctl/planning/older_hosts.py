@@ -59,6 +59,7 @@ def _require_releases(
     for release in sorted(releases, key=lambda release: parse_version(release.version), reverse=True):
         hosts = registered if release.needed_to_read else topology_hosts
         older = hosts_before(parse_version(release.version), hosts, registered)
+        # Some settings are checked only when a topology first uses them.
         if older and not (release.first_use_only and release in required_releases(before)):
             keys = ", ".join(f"'{name}'" for name in sorted(releases[release]))
             words = {"keys": keys, "hosts": list_some(older), "version": release.version}

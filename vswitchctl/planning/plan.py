@@ -95,7 +95,7 @@ class _LiveReadTracker:
         return noted
 
 
-def _renumbered(proposal: Proposal) -> Stored:
+def _with_new_vm_addresses(proposal: Proposal) -> Stored:
     """Return the proposed topology, with new IP addresses for VMs whose subnet changes.
 
     This applies only to VMs that are attached through their libvirt XML instead of the topology file.
@@ -137,6 +137,7 @@ class Planner:
         # Import the validation checks now, so that the first request does not have to wait for them.
         all_checks()
         self._remote = RemotePlanner(loop, apps)
+        # The inputs of the last call of `_refuse` that found no conflict and read no live data.
         self._accepted: tuple[object, ...] = ()
         self._same_request = Steady[ChangeRequest](_has_same_fields)
         self._same_basis = Steady[Basis](_has_same_fields)
@@ -166,7 +167,7 @@ class Planner:
         proposal = self._propose(request, intent)
         stored = proposal.stored
         candidate = proposal.candidate
-        renumbered = _renumbered(proposal)
+        renumbered = _with_new_vm_addresses(proposal)
         view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
         view = with_declared_plan(view, stored, renumbered)
         warnings = (*validation_warnings(candidate.topology), *proposal.warnings, *view.warning_details)
@@ -198,7 +199,7 @@ class Planner:
         declared = apply_proposed_change(change, intent, self._loop.host)
         stored = intent[change.name]
         proposal = Proposal(stored, declared, with_joined_nics_and_moves(declared, stored), change.kept)
-        return self._plan_host(proposal, _renumbered(proposal), intent, flows=flows, impact=impact)
+        return self._plan_host(proposal, _with_new_vm_addresses(proposal), intent, flows=flows, impact=impact)
 
     def _plan_host(
         self, proposal: Proposal, renumbered: Stored, intent: Intent, *, flows: bool, impact: bool
@@ -216,8 +217,8 @@ class Planner:
         feature_warnings: list[WarningView] = []
         for hooks in self._features:
             feature_warnings += hooks.change_warnings(proposal.declared.topology, stored)
-        lost = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused_nics)
-        vm_warnings = [*vm_protection_warnings(declared, host.facts.vms), *lost]
+        disconnected_warnings = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused_nics)
+        vm_warnings = [*vm_protection_warnings(declared, host.facts.vms), *disconnected_warnings]
         vm_warnings += mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps)
         view = view.with_warnings(*feature_warnings, *vm_warnings)
         return view if stored is None else self._with_interruptions(view, stored, renumbered)

@@ -2,6 +2,8 @@
 
 Every change takes this path. A plan shows the result of `prepare`, and the transaction stores it. After a
 conflict with another client, the transaction calls `prepare` again.
+
+The generation of the stored topology is 0 if the topology is new.
 """
 
 from __future__ import annotations
@@ -73,12 +75,12 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
     after = Stored(
         topology,
         stored.generation,
-        numbers.tags,
-        merged.sources,
-        numbers.zones,
-        numbers.meters,
-        numbers.vnis,
-        home,
+        tags=numbers.tags,
+        sources=merged.sources,
+        zones=numbers.zones,
+        meters=numbers.meters,
+        vnis=numbers.vnis,
+        home=home,
         places=allocate_rules(topology, stored),
     )
     warnings = (
@@ -119,7 +121,10 @@ def _choose_home(request: ChangeRequest, basis: Basis) -> str:
 
 
 def _confirmation_warning(basis: Basis) -> Iterator[Issue]:
-    """Only the write knows whether it asks for a confirmation itself, so a plan can only warn."""
+    """Warn if the stored generation is not confirmed yet.
+
+    This is not an error, because a plan does not know whether the change will be applied with --confirm.
+    """
     if basis.is_unconfirmed:
         yield Issue(
             (),
@@ -161,20 +166,22 @@ def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored:
     before = stored.topology
     place = partial(place_in, merged.sources, topology)
     versions = partial(_versions, request, stored)
-    new, remaining = edit_errors(topology, before if stored.generation else None, change.only_removes)
-    _refuse(locate(issue, merged) for issue in new)
+    new_errors, stored_errors = edit_errors(
+        topology, before if stored.generation else None, change.only_removes
+    )
+    _refuse(locate(issue, merged) for issue in new_errors)
     is_policy_only = shares_layout(topology, before)
     if not is_policy_only:
         _refuse(new_value_errors(topology, place, versions))
     # Flows can be counted only in a valid topology.
-    if not remaining and not change.only_removes:
+    if not stored_errors and not change.only_removes:
         names = policy_subject(topology, before).acls if is_policy_only else None
         too_large = tuple(entity_errors(topology, "acls", names, place))
         if too_large:
             accepted = set(_oversized_acls(before))
             _refuse(error for error in too_large if (error.path, error.message) not in accepted)
         _refuse(limit_errors(topology, merged.sources, versions, POLICY_LIMITS))
-    return remaining
+    return stored_errors
 
 
 def _check_assertions(

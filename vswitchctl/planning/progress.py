@@ -275,13 +275,13 @@ def _updated_view(operation: _Operation, last: Pass, step: PassStep) -> Operatio
 _StateAndErrors = tuple[OperationState, tuple[str, ...]]
 
 
-def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
+def _destroy_state(_view: OperationView, outcome: Outcome | None, has_read_change: bool) -> _StateAndErrors:
     """Return the state and the errors of a destroy operation after a reconcile pass.
 
-    The flag `seen` means that the pass is known to have started after the topology was deleted.
+    The flag `has_read_change` means that the pass is known to have started after the topology was deleted.
     """
     if outcome is None:
-        return (OperationState.DONE if seen else OperationState.RUNNING), ()
+        return (OperationState.DONE if has_read_change else OperationState.RUNNING), ()
     if not outcome.gone or (outcome.pending and not outcome.failures):
         return OperationState.RUNNING, ()
     if outcome.verified:
@@ -289,12 +289,12 @@ def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) ->
     return OperationState.FAILED, _reasons(outcome)
 
 
-def _apply_state(view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
+def _apply_state(view: OperationView, outcome: Outcome | None, has_read_change: bool) -> _StateAndErrors:
     if outcome is None or outcome.gone:
-        if seen:
+        if has_read_change:
             return OperationState.FAILED, ("the topology was destroyed while the operation was running",)
         return OperationState.RUNNING, ()
-    if outcome.generation < view.generation and not seen:
+    if outcome.generation < view.generation and not has_read_change:
         return OperationState.RUNNING, ()
     if outcome.failures:
         return OperationState.FAILED, _reasons(outcome)

@@ -117,12 +117,12 @@ def apply_proposed_change(change: ProposedChange, intent: Intent, host: str) -> 
     return Stored(
         topology,
         old.generation,
-        _patch_numbers(old.tags, change.tags),
-        change.sources,
-        _patch_numbers(old.zones, change.zones),
-        _patch_numbers(old.meters, change.meters),
-        _patch_numbers(old.vnis, change.vnis),
-        old.home or host,
+        tags=_patch_numbers(old.tags, change.tags),
+        sources=change.sources,
+        zones=_patch_numbers(old.zones, change.zones),
+        meters=_patch_numbers(old.meters, change.meters),
+        vnis=_patch_numbers(old.vnis, change.vnis),
+        home=old.home or host,
         places=allocate_rules(topology, old),
     )
 
@@ -137,6 +137,7 @@ def _hash_outline(topology: Topology) -> str:
 
 
 def _diff_numbers(old: Mapping[str, int], new: Mapping[str, int]) -> NumberChanges:
+    """Return the new number of each name that was added or changed, and None for each removed name."""
     return {name: new.get(name) for name, _ in sorted(old.items() ^ new.items())}
 
 

@@ -36,6 +36,7 @@ def refuse_conflicts(
     """
     topology = candidate.declared
     others = {name: stored for name, stored in intent.items() if name != topology.name}
+    # This maps (host, resource) to the name of the other topology that claims it.
     taken = {}
     for name, stored in others.items():
         for place, resource, _ in claims(stored.declared):
@@ -48,6 +49,7 @@ def refuse_conflicts(
     problems = list[str]()
     conflicts = defaultdict[str, list[str]](list)
     any_use = taken | underlay_users
+    # Pair each claim with the existing uses that would conflict with it.
     wanted = [
         # Check the NICs of VMs only if other topologies have reserved resources that could conflict.
         *((claimed, any_use) for claimed in claims(topology, with_vms=bool(taken))),
@@ -224,8 +226,8 @@ def topology_warnings(
     largest_mtu = max((vif.mtu for vif in facts.vms.vifs.values()), default=0)
     may_exceed = largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values())
     mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu) if may_exceed else ()
-    for entity, lost, remedy in mtu_problems:
-        warnings.append(WarningView(code="vm-mtu-too-large", entity=entity, message=lost, remedy=remedy))
+    for entity, message, remedy in mtu_problems:
+        warnings.append(WarningView(code="vm-mtu-too-large", entity=entity, message=message, remedy=remedy))
     for problem, _ in _find_wrong_checksums(here, facts):
         warnings.append(WarningView(code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY))
     return tuple(warnings)

@@ -108,10 +108,10 @@ class RemotePlanner:
                 raise Conflict(f"nodes/{_first_bridge(switch)}: {error.message}", error.remedy) from error
 
 
-def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs) -> None:
+def _require_sessions(switch: RemoteSwitch, switch_loop: LoopHandle, ovs: ObservedOvs) -> None:
     """Raise Unreachable immediately if a bridge of the remote switch has no OpenFlow session."""
     for bridge in switch.sessions:
-        if bridge in ovs.owned.bridges and not there.openflow.connected(bridge):
+        if bridge in ovs.owned.bridges and not switch_loop.openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
 
 
@@ -156,14 +156,14 @@ def _first_bridge(switch: RemoteSwitch) -> str:
 
 
 def _refuse_incapable(
-    place: str, there: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
+    place: str, switch_loop: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
 ) -> None:
     """Raise Conflict if a remote switch lacks the required version, datapath type or meters.
 
     A newly added switch must also accept the topology's flows in a dry run. Raises Unreachable or ApplyError
     if the switch cannot be queried.
     """
-    version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
+    version = re.match(r"(\d+)\.(\d+)", switch_loop.ovs.version)
     if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:
         wanted = ".".join(map(str, MIN_OVS_VERSION))
         raise Conflict(
@@ -180,15 +180,15 @@ def _refuse_incapable(
                 f"nodes/{name}: switch {place} does not support the datapath type '{spec.datapath_type}'",
                 f"use one of the datapath types that the switch supports: {offered}",
             )
-        if there.openflow.connected(name):
-            _refuse_meters(name, there, desired)
+        if switch_loop.openflow.connected(name):
+            _refuse_meters(name, switch_loop, desired)
             if not known:
-                _refuse_flows(name, there, desired)
+                _refuse_flows(name, switch_loop, desired)
 
 
-def _refuse_meters(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
+def _refuse_meters(bridge: str, switch_loop: LoopHandle, desired: DesiredState) -> None:
     meters = [meter for meter in desired.meters.get(bridge, {}) if not limits_packet_ins(meter)]
-    max_meters = there.meters(bridge).most if meters else 0
+    max_meters = switch_loop.meters(bridge).most if meters else 0
     if meters and max_meters < max(meters):
         raise Conflict(
             (
@@ -199,11 +199,11 @@ def _refuse_meters(bridge: str, there: LoopHandle, desired: DesiredState) -> Non
         )
 
 
-def _refuse_flows(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
+def _refuse_flows(bridge: str, switch_loop: LoopHandle, desired: DesiredState) -> None:
     """Test a bridge's new and changed flows on the switch, and raise Conflict if any flow is rejected."""
-    delta = diff(desired.flows.get(bridge, {}), there.flows(bridge).owned)
+    delta = diff(desired.flows.get(bridge, {}), switch_loop.flows(bridge).owned)
     flows = {**delta.add, **{key: value for key, (_, value) in delta.change.items()}}
-    refused = there.openflow.rehearse(bridge, flows)
+    refused = switch_loop.openflow.rehearse(bridge, flows)
     if refused:
         raise Conflict(
             f"nodes/{bridge}: the switch rejects {len(refused)} of {len(flows)} flows: {refused[0].message}",

@@ -38,7 +38,7 @@ class Merged(NamedTuple):
 class ChangeRequest:
     """The base class of the requests."""
 
-    older_versions: Callable[[], Iterable[Topology]] = field(default=tuple)
+    older_versions: Callable[[], Iterable[Topology]] = field(default=tuple)  # `tuple()` returns no versions.
     """Returns earlier generations, whose values a rollback may restore although newer rules reject them."""
     is_checked: bool = True
     """False for an automatic rollback, which must restore its generation whatever the rules say by now."""

@@ -1,4 +1,7 @@
-"""Find the interfaces that a change unplugs or recreates, and the networks whose paths it may break."""
+"""Find the interfaces that a change unplugs or recreates, and the networks whose paths it may break.
+
+An `end` is the name of a link's end, such as 'web:eth0'.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ def _linked_nodes(topology: Topology) -> dict[str, str]:
 
 
 def _keeps(old: Mapping[str, object], new: Mapping[str, object]) -> bool:
+    """Check whether `new` has all entries of `old`, unchanged."""
     return old is new or old.items() <= new.items()
 
 
@@ -138,10 +142,13 @@ class Rewiring:
         new = self.settings_after(end)
         if new is None:
             return True
-        if new is self.interfaces[end] or address not in addresses_of(self.interfaces[end]) - addresses_of(
-            new
-        ):
+        old = self.interfaces[end]
+        if new is old:
             return False
+        removed_addresses = addresses_of(old) - addresses_of(new)
+        if address not in removed_addresses:
+            return False
+        # A VM keeps its old address until it is reconfigured, and only port security stops it from using it.
         return new.port_security or not isinstance(self.old.nodes[split_end(end).node], Vm)
 
     @cached_property
@@ -170,7 +177,7 @@ class Rewiring:
 
     @cached_property
     def removed_leaves(self) -> frozenset[str]:
-        """Return the removed networks through which no router sends the traffic of other networks."""
+        """Return the removed networks that were neither a router's outside network nor in its `connects`."""
         if self.is_unchanged:
             return frozenset()
         removed = {name for name in self.old.networks if self._network_after(name) not in self.new.networks}
@@ -334,6 +341,7 @@ class Rewiring:
         return self._pause(end, successor)
 
     def _pause(self, end: str, successor: str) -> _Fate | None:
+        """Return the interruption of an interface that stays connected while something is recreated."""
         network = self.interfaces[end].network
         entity = Section.NETWORKS.id(network)
         renamed = self.renamed_networks.get(network)

@@ -89,7 +89,7 @@ class TopologyFiles:
         return EditedFileView(before=before, text=text, findings=views)
 
     def with_undone(self, plan: PlanView, topology: Topology, *, is_yaml: bool) -> PlanView:
-        """Add to the plan of a topology the changes by other means that the plan would undo."""
+        """List in a plan the changes that it would undo, among those made since a file was last applied."""
         stored = self._store.read().get(topology.name)
         if stored is None:
             return plan
@@ -166,5 +166,7 @@ def _cited_lines(cited_sources: Mapping[str, str], text_sources: Mapping[str, st
         cited = cited_sources.get(entity)
         line = split_source(source).line
         if cited and line.isdecimal():
-            lines[cited] = min(int(line), lines.get(cited, int(line)))
+            number = int(line)
+            if cited not in lines or number < lines[cited]:
+                lines[cited] = number
     return lines

@@ -78,6 +78,7 @@ class UnconfirmedChanges(Worker, Watcher):
         for change in sorted(waiting - self._handled):
             if self._seconds_until_rollback(change) <= 0:
                 self._expire(change)
+        # A change that is due but not handled has failed to roll back, so it is retried after a pause.
         delays = [
             self._seconds_until_rollback(change) or RETRY_INTERVAL for change in waiting - self._handled
         ]

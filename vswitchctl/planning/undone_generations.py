@@ -42,7 +42,7 @@ def undone_generations(
             break
         if not is_yaml and _is_document(entry, before, after):
             break
-        if _undoes(before, after, current, wanted, 0):
+        if _undoes(before, after, current, wanted, depth=0):
             undone.append(
                 UndoneGeneration(generation=entry.number, time=entry.time, by=entry.by, summary=entry.summary)
             )
@@ -50,7 +50,7 @@ def undone_generations(
 
 
 def _steps_since_file(history: Sequence[Generation]) -> Iterator[tuple[int, Generation]]:
-    """Yield the generations since the last file, newest first, each after the number of the one it replaced.
+    """Yield (number of the replaced generation, generation) for each step since the last file, newest first.
 
     A destroy and the rollback that follows it count as one step. Any other destroy ends the topology's past.
     """
@@ -69,7 +69,8 @@ def _is_document(entry: Generation, before: Form, after: Form) -> bool:
         return False
     changed = _changed_keys(before, after)
     nodes = _changed_keys(before.get("nodes", {}), after.get("nodes", {}))
-    return not changed <= {"nodes", "links"} or len(nodes) > 1
+    changes_one_node = changed <= {"nodes", "links"} and len(nodes) <= 1
+    return not changes_one_node
 
 
 def _changed_keys(before: Form, after: Form) -> set[str]:
@@ -77,14 +78,17 @@ def _changed_keys(before: Form, after: Form) -> set[str]:
 
 
 def _undoes(before: Any, after: Any, current: Any, wanted: Any, depth: int) -> bool:
-    """Check whether going from `current` to `wanted` reverses a part of the step from `before` to `after`."""
+    """Check whether going from `current` to `wanted` reverses a part of the step from `before` to `after`.
+
+    `depth` is 0 for the whole document, 1 for a section such as `nodes`, and 2 for an object in a section.
+    """
     if before == after or current == wanted:
         return False
     values = before, after, current, wanted
     if all(isinstance(value, dict | None) for value in values):
-        existed, was_kept, exists, stays = (value is not None for value in values)
+        in_before, in_after, in_current, in_wanted = (value is not None for value in values)
         # The step added or removed the object, and the file would do the opposite.
-        is_reversed = existed != was_kept and exists == was_kept and stays == existed
+        is_reversed = in_before != in_after and in_current == in_after and in_wanted == in_before
         if depth > 1 and is_reversed:
             return True
         # A file that takes over a standalone node clears this key, and undoes nothing by that.
@@ -107,7 +111,9 @@ def _values_of(key: str, mappings: Sequence[Form | None]) -> tuple[Any, Any, Any
 def _undoes_items(before: list[str], after: list[str], current: list[str], wanted: list[str]) -> bool:
     added = set(after).difference(before)
     removed = set(before).difference(after)
-    if added.intersection(current).difference(wanted) or removed.intersection(wanted).difference(current):
+    removed_again = added.intersection(current).difference(wanted)
+    added_again = removed.intersection(wanted).difference(current)
+    if removed_again or added_again:
         return True
     common = set(before).intersection(after, current, wanted)
 

@@ -16,6 +16,8 @@ from vswitchctl.model.state.joined_nics import NicRefusal
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.model.views.warnings import WarningView
 
+_MAX_LISTED_NICS = 4
+
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
     """Raise Conflict if a VM's NIC would lose a security setting from its libvirt XML.
@@ -29,10 +31,12 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
         linked = {end for link in known.links for end in link.ends}
     newly_unprotected = [(end, lost) for end, lost in unprotected_nics if end not in linked]
     if newly_unprotected:
-        problems = [f"interfaces/{end}: {lost.what}" for end, lost in newly_unprotected[:4]]
-        if len(newly_unprotected) > 4:
-            problems.append(f"Number of similar problems that are not listed: {len(newly_unprotected) - 4}")
-        raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in newly_unprotected[:4]))
+        listed = newly_unprotected[:_MAX_LISTED_NICS]
+        unlisted_count = len(newly_unprotected) - len(listed)
+        problems = [f"interfaces/{end}: {lost.what}" for end, lost in listed]
+        if unlisted_count:
+            problems.append(f"Number of similar problems that are not listed: {unlisted_count}")
+        raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in listed))
 
 
 def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[WarningView]:

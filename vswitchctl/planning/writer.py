@@ -62,10 +62,10 @@ class TopologyWriter:
         if isinstance(request, DocumentRequest) or (isinstance(request, NodeRequest) and request.document):
             self._planner.check(request)
         before = read_including(self._store, request.name).get(request.name) if confirm else None
-        waiting = {change.topology for change in self._store.unconfirmed()}
+        unconfirmed_topologies = {change.topology for change in self._store.unconfirmed()}
         operation = self._write(request, expected_generation=expected_generation, confirm=confirm, text=text)
         is_new = before is None or before.generation != operation.generation
-        if confirm is not None and (is_new or operation.topology in waiting):
+        if confirm is not None and (is_new or operation.topology in unconfirmed_topologies):
             message = (
                 f"generation {operation.generation} of topology {operation.topology} will be rolled back in "
                 f"{counted(confirm, 'second')} unless you confirm it"

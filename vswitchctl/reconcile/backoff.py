@@ -67,8 +67,9 @@ class BackOff:
 
         A failure increases the delay. The delay is reset if the change succeeded or is no longer needed.
 
-        `failures` also names the VMs that have started during the pass, and the owners that the pass has held
-        back. Neither has had its attempt, so the former must not wait, and the latter must not wait longer.
+        `tried` names the owners whose changes were attempted, and `overtaken` those that now need a different
+        change. Two kinds of owner are in `failures` without an attempt. A VM that has started during the pass
+        may be tried at once. An owner that the pass has held back keeps its present delay.
         """
         now = time.monotonic()
         # Cancel an overdue retry if its node or link is no longer failing.

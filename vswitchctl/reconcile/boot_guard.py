@@ -39,6 +39,7 @@ def configuration_of(use: DeviceUse) -> set[str]:
         "an IPv6 address": use.addresses and not has_ipv4,
         "the default route": use.default_route,
         "a master device": use.master and use.master_kind != "openvswitch",
+        # `use.above` maps the devices that are stacked on the NIC to their kinds.
         "a macvlan or ipvlan device": any(
             kind in RX_HANDLER_KINDS and "vlan" in kind for kind in use.above.values()
         ),

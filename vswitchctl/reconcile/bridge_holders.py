@@ -2,6 +2,9 @@
 
 The comparison needs only the saved holders and the current topologies. It therefore gives the same result
 whether the daemon has seen every change or only the last one. `released_state.py` deletes the state.
+
+A number is, for example, a VLAN tag, a port number or a meter ID. Its holder is the network, interface or
+router that uses it, together with its tenant.
 """
 
 from __future__ import annotations

@@ -57,6 +57,7 @@ class ContainedCompiler:
         """Wrap `compiler`. `on_topology` is called with each topology's name before it is compiled."""
         self._compiler = compiler
         self._on_topology = on_topology
+        # The topology that is being compiled ("" for the underlay), and the time at which that began.
         self._current = "", 0.0
         self._faults: dict[str, _Fault] = {}
         self._last = DesiredState()

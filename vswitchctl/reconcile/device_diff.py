@@ -147,7 +147,7 @@ def removals_before_handover(changes: Iterable[Change], ovs: ObservedOvs) -> lis
     peers = {port.peer for key, port in ports.items() if key.bridge in bridges}
     reason = "the bridge gains or loses its controller"
     return [
-        Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, reason)
+        Change(Kind.PORT, Action.REMOVE, key, port.owner, desired=None, observed=port, reason=reason)
         for key, port in ports.items()
         if key.bridge in bridges or key.name in peers
     ]
@@ -176,7 +176,15 @@ def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     new device.
     """
     return [
-        Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, "the port's device was deleted")
+        Change(
+            Kind.PORT,
+            Action.REMOVE,
+            key,
+            port.owner,
+            desired=None,
+            observed=port,
+            reason="the port's device was deleted",
+        )
         for key, port in ovs.owned.ports.items()
         if key in ovs.ofports and not netlink.unopened.isdisjoint(port.devices(key.name))
     ]
@@ -219,7 +227,9 @@ def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
         if key.name not in netlink.devices or host_port(key.name) in netlink.devices:
             continue
         if PortKey(key.bridge, host_port_peer(key.name)) in ports:
-            changes.append(Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, reason))
+            changes.append(
+                Change(Kind.PORT, Action.REMOVE, key, port.owner, desired=None, observed=port, reason=reason)
+            )
     return changes
 
 
@@ -250,11 +260,29 @@ def _changes(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, Any]
 def _differences(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, Any]) -> Iterator[Change]:
     delta: Delta[Hashable, Any] = diff(desired, observed)
     for key, value in delta.add.items():
-        yield Change(kind, Action.ADD, key, value.owner, value, None, "declared, not there")
+        yield Change(
+            kind, Action.ADD, key, value.owner, desired=value, observed=None, reason="declared, not there"
+        )
     for key, (actual, value) in delta.change.items():
-        yield Change(kind, Action.CHANGE, key, value.owner, value, actual, difference(actual, value))
+        yield Change(
+            kind,
+            Action.CHANGE,
+            key,
+            value.owner,
+            desired=value,
+            observed=actual,
+            reason=difference(actual, value),
+        )
     for key, actual in delta.remove.items():
-        yield Change(kind, Action.REMOVE, key, _owner(key, actual), None, actual, "no longer declared")
+        yield Change(
+            kind,
+            Action.REMOVE,
+            key,
+            _owner(key, actual),
+            desired=None,
+            observed=actual,
+            reason="no longer declared",
+        )
 
 
 def _owner(key: Hashable, observed: Any) -> Owner:
@@ -269,16 +297,16 @@ def _owner(key: Hashable, observed: Any) -> Owner:
     return Owner(topology, EntityId(entity))
 
 
-def difference(there: Any, wanted: Any) -> str:
+def difference(observed: Any, wanted: Any) -> str:
     """Describe the differences between two device specifications, as in 'mtu 1500 -> 1400'."""
-    if type(there) is not type(wanted):
-        if isinstance(there, tuple):
+    if type(observed) is not type(wanted):
+        if isinstance(observed, tuple):
             return "damaged: one end of the veth pair is missing or down"
         return "damaged: unreadable"
     parts = []
-    for spec in fields(wanted):
-        before = getattr(there, spec.name)
-        after = getattr(wanted, spec.name)
+    for attribute in fields(wanted):
+        before = getattr(observed, attribute.name)
+        after = getattr(wanted, attribute.name)
         if before == after:
             continue
         if isinstance(before, QueuesSpec) and isinstance(after, QueuesSpec):
@@ -290,7 +318,7 @@ def difference(there: Any, wanted: Any) -> str:
         ):
             parts.append(difference(before, after))
         else:
-            parts.append(f"{spec.name} {_format_value(before)} -> {_format_value(after)}")
+            parts.append(f"{attribute.name} {_format_value(before)} -> {_format_value(after)}")
     return ", ".join(parts)
 
 

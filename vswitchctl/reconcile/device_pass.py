@@ -81,10 +81,10 @@ def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner
     The new change needs no retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
-    tried = {owner for _, _, _, owner, _ in tried_keys}
-    todo = [change for change in after if change.owner in tried]
-    repeating = {change.owner for change in todo if _change_key(change) in tried_keys}
-    return {change.owner for change in todo} - repeating
+    tried_owners = {owner for _, _, _, owner, _ in tried_keys}
+    remaining = [change for change in after if change.owner in tried_owners]
+    repeating = {change.owner for change in remaining if _change_key(change) in tried_keys}
+    return {change.owner for change in remaining} - repeating
 
 
 def _change_key(change: Change) -> tuple[Kind, Action, object, Owner, object]:
@@ -289,21 +289,21 @@ class DevicePass:
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
-            held = (name for name, spec in namespaces if spec.owner.topology in faults)
+            faulty_namespaces = (name for name, spec in namespaces if spec.owner.topology in faults)
             topologies = {spec.owner.topology for spec in self.desired.ovs.bridges.values()}
-            self._state.services.retire({*self.desired.services, *held}, topologies)
+            self._state.services.retire({*self.desired.services, *faulty_namespaces}, topologies)
         self._apply("underlay to remove", self._apply_underlays, plan.underlay_down)
         self._apply("ports and bridges to remove", ovs.apply, plan.ovs_down)
-        is_held = any(self._releases_device(change) for change in plan.ovs_down)
+        ovs_holds_devices = any(self._releases_device(change) for change in plan.ovs_down)
         returns_devices = any(
             change.kind is Kind.HOST_PORT or (change.kind is Kind.TAP and change.observed.former)
             for change in plan.netlink_down
         )
-        if is_held and returns_devices:
+        if ovs_holds_devices and returns_devices:
             # A device can rejoin a Linux bridge only after Open vSwitch has released it, so wait.
             self._await_removals()
         self._apply("links and namespaces to remove", self._state.netlink.apply, plan.netlink_down)
-        if is_held and not returns_devices:
+        if ovs_holds_devices and not returns_devices:
             # Wait until ovs-vswitchd has deleted the ports, because their internal devices exist until then.
             self._await_removals()
 
@@ -367,7 +367,8 @@ class DevicePass:
         failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
         # If a failed change was not retried in this pass, keep its previous error message.
         last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
-        for owner in failures.keys() & (last_failures.keys() - self._tried):
+        not_retried = last_failures.keys() - self._tried
+        for owner in failures.keys() & not_retried:
             failures[owner] = last_failures[owner]
         faults = {whole_topology(name): reason for name, reason in self.desired.faults.items()}
         new_failures = {**self._failures, **self._flows.failures, **faults}

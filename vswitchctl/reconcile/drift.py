@@ -92,11 +92,11 @@ def healed(drift: Drift, after: Pass) -> bool:
 
 
 def _find_device_drift(
-    was: DesiredState, now: DesiredState, changes: Iterable[Change]
+    old_desired: DesiredState, new_desired: DesiredState, changes: Iterable[Change]
 ) -> Iterator[_Difference]:
     for change in changes:
-        before = _declared(was, change.kind)
-        after = _declared(now, change.kind)
+        before = _declared(old_desired, change.kind)
+        after = _declared(new_desired, change.kind)
         if before.get(change.key) == after.get(change.key):
             # If a port is removed and added again, only the last change is reported.
             resource = f"{change.kind} {change.name}"
@@ -139,22 +139,28 @@ _METER = {
 
 
 def _find_flow_drift(
-    was: DesiredState, now: DesiredState, deltas: Sequence[tuple[str, Delta[FlowKey, FlowValue]]]
+    old_desired: DesiredState,
+    new_desired: DesiredState,
+    deltas: Sequence[tuple[str, Delta[FlowKey, FlowValue]]],
 ) -> Iterator[_Difference]:
     for bridge, delta in deltas:
-        before = was.flows.get(bridge)
-        after = now.flows.get(bridge)
-        if before is None or after is None or bridge not in now.ovs.bridges:
+        before = old_desired.flows.get(bridge)
+        after = new_desired.flows.get(bridge)
+        if before is None or after is None or bridge not in new_desired.ovs.bridges:
             continue
         # Find the flows whose desired content has changed, so that they are not mistaken for drift.
         old_flows, new_flows = ({}, {}) if before is after else after.changed_since(before)
-        for word, values in _drifted_flow_values(delta, old_flows, new_flows):
+        for drift_kind, values in _drifted_flow_values(delta, old_flows, new_flows):
             counts = Counter(map(_OWNERS_BYTES, values))
             for prefix, count in counts.items():
                 number = int.from_bytes(prefix, "big") << RULE_BITS
-                owner = now.cookies.get(number) or was.cookies.get(number) or now.ovs.bridges[bridge].owner
+                owner = (
+                    new_desired.cookies.get(number)
+                    or old_desired.cookies.get(number)
+                    or new_desired.ovs.bridges[bridge].owner
+                )
                 messages = _ONE_FLOW if count == 1 else _SEVERAL_FLOWS
-                text = messages[word].format(count=count, bridge=bridge)
+                text = messages[drift_kind].format(count=count, bridge=bridge)
                 yield _Difference(owner, text, bridge)
 
 
@@ -177,24 +183,29 @@ def _drifted_flow_values(
         for key, (found, wanted) in delta.change.items()
         if not is_blocked(cookie(found)) and not is_blocked(cookie(wanted))
     }
-    for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
+    for drift_kind, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
         if not old_flows and not new_flows:
-            yield word, flows.values()
+            yield drift_kind, flows.values()
         else:
-            yield word, (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key))
+            yield (
+                drift_kind,
+                (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key)),
+            )
 
 
 def _find_meter_drift(
-    was: DesiredState, now: DesiredState, deltas: Sequence[tuple[str, Delta[int, MeterValue]]]
+    old_desired: DesiredState, new_desired: DesiredState, deltas: Sequence[tuple[str, Delta[int, MeterValue]]]
 ) -> Iterator[_Difference]:
     for bridge, delta in deltas:
-        if bridge not in now.ovs.bridges:
+        if bridge not in new_desired.ovs.bridges:
             continue
-        before = was.meters.get(bridge, {})
-        after = now.meters.get(bridge, {})
+        before = old_desired.meters.get(bridge, {})
+        after = new_desired.meters.get(bridge, {})
         for problem, meter_id, _ in _classify_differences(delta):
             if before.get(meter_id) == after.get(meter_id):
-                owner = now.meter_owners.get((bridge, meter_id), now.ovs.bridges[bridge].owner)
+                owner = new_desired.meter_owners.get(
+                    (bridge, meter_id), new_desired.ovs.bridges[bridge].owner
+                )
                 yield _Difference(owner, _METER[problem].format(meter=meter_id, bridge=bridge), bridge)
 
 

@@ -2,6 +2,8 @@
 
 Falling back to the last successful compilation would be unsafe, because its TAP devices may now belong to
 other VMs. That result is also lost when the daemon restarts.
+
+Such a topology and its resources are called "held".
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ IsHeld = Callable[[Owner], bool]
 
 def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
     """Yield the underlay addresses and routes that a topology's existing tunnels depend on."""
+    # Each entry is a tunnel, and whether it is on the userspace datapath.
     tunnels = [
         (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
         for key, port in ovs.owned.ports.items()
@@ -76,9 +79,11 @@ def with_held(
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
-    bridges = switch.bridges.keys() - desired.ovs.bridges.keys()
+    held_bridges = switch.bridges.keys() - desired.ovs.bridges.keys()
     ports = {
-        key: port for key, port in _kept_ports(desired.ovs, is_held, netlink, ovs) if key.bridge in bridges
+        key: port
+        for key, port in _kept_ports(desired.ovs, is_held, netlink, ovs)
+        if key.bridge in held_bridges
     }
     services = {
         namespace: spec
@@ -89,15 +94,15 @@ def with_held(
         desired,
         netlink=devices,
         ovs=OvsState(switch.bridges, ports | desired.ovs.ports),
-        flows=_select(last.flows, bridges.__contains__) | desired.flows,
-        meters=_select(last.meters, bridges.__contains__) | desired.meters,
-        meter_owners=_select(last.meter_owners, lambda key: key[0] in bridges) | desired.meter_owners,
+        flows=_select(last.flows, held_bridges.__contains__) | desired.flows,
+        meters=_select(last.meters, held_bridges.__contains__) | desired.meters,
+        meter_owners=_select(last.meter_owners, lambda key: key[0] in held_bridges) | desired.meter_owners,
         tunnels=_select(last.tunnels, ports.__contains__) | desired.tunnels,
         lan_uplinks=_select(last.lan_uplinks, ports.__contains__) | desired.lan_uplinks,
-        answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in bridges},
+        answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in held_bridges},
         next_hop_probes=(
             *desired.next_hop_probes,
-            *(probe for probe in last.next_hop_probes if probe.bridge in bridges),
+            *(probe for probe in last.next_hop_probes if probe.bridge in held_bridges),
         ),
         services={**services, **desired.services},
     )

@@ -47,9 +47,15 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
     name = device_name("", "probe", datapath)
     spec = OvsBridgeSpec(Owner(topology, Section.NODES.id(name)), datapath)
     purpose = "vswitchctl creates this temporary bridge to test which flows the datapath supports"
-    add = Change(Kind.BRIDGE, Action.ADD, name, spec.owner, spec, None, purpose)
+    add = Change(Kind.BRIDGE, Action.ADD, name, spec.owner, desired=spec, observed=None, reason=purpose)
     remove = Change(
-        Kind.BRIDGE, Action.REMOVE, name, spec.owner, None, spec, "the datapath test has finished"
+        Kind.BRIDGE,
+        Action.REMOVE,
+        name,
+        spec.owner,
+        desired=None,
+        observed=spec,
+        reason="the datapath test has finished",
     )
     refused = ovs.apply([add])
     if refused:
@@ -163,7 +169,7 @@ def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
         if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
             missing = _new_or_changed_flows(loop.flows(bridge).owned, target)
             with closing(FlowDryRun(loop, stored, desired, ovs)) as rehearsal:
-                yield from rehearsal.refused(NewFlows(bridge, spec, True, missing, target))
+                yield from rehearsal.refused(NewFlows(bridge, spec, there=True, flows=missing, target=target))
 
 
 def _bridges(stored: Stored, desired: DesiredState) -> Iterator[tuple[str, OvsBridgeSpec, PartedTable]]:
@@ -198,73 +204,74 @@ class FlowDryRun:
         """Delete the temporary test bridges. Raises Unreachable."""
         self._cleanup.close()
 
-    def refused(self, question: NewFlows) -> list[Refused]:
+    def refused(self, new_flows: NewFlows) -> list[Refused]:
         """Test the new flows of a bridge, and return the rejected flows grouped by reason.
 
         Raises Unreachable or ApplyError.
         """
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
-        for key, value in question.flows.items():
+        for key, value in new_flows.flows.items():
             kinds[self._kind(key, value)].append(key)
-        datapath = question.spec.datapath_type
-        bridge = self._choose_test_bridge(question)
+        datapath = new_flows.spec.datapath_type
+        bridge = self._choose_test_bridge(new_flows)
         accepted = self._accepted[datapath]
         probed_at, cached_kinds = self._loop.preview.probed.get(datapath, (-inf, set()))
+        # A temporary test bridge is slow to create, so reuse the results of a recent test.
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
             accepted |= cached_kinds & kinds.keys()
         samples = {
-            keys[0]: remove_meter(question.flows[keys[0]])
+            keys[0]: remove_meter(new_flows.flows[keys[0]])
             for kind, keys in kinds.items()
             if kind not in accepted
         }
         if not samples:
             return []
         by_reason = defaultdict[tuple[str, str, str, str], list[tuple[EntityId, str | None]]](list)
-        rehearse = self._create_tester(question, bridge)
+        rehearse = self._create_tester(new_flows, bridge)
         refusals = rehearse(samples)
         for key, message in refusals.items():
-            similar_keys = kinds[self._kind(key, question.flows[key])]
-            flows = [Flow(similar, question.flows[similar]) for similar in similar_keys]
+            similar_keys = kinds[self._kind(key, new_flows.flows[key])]
+            flows = [Flow(similar, new_flows.flows[similar]) for similar in similar_keys]
             codes = re.findall(r"OFP[A-Z]+_[A-Z_]+", message)
             code = codes[-1] if codes else message
             what = _find_unsupported_part(Flow(key, samples[key]), rehearse)
-            app = _find_app(question, key)
+            app = _find_app(new_flows, key)
             table = describe(flows[0]).table_name
             by_reason[what, app, table, code] += [
-                _find_entity(self._stored, flow, self._desired, question.bridge) for flow in flows
+                _find_entity(self._stored, flow, self._desired, new_flows.bridge) for flow in flows
             ]
-        accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
+        accepted |= kinds.keys() - {self._kind(key, new_flows.flows[key]) for key in refusals}
         if bridge is None:
             self._loop.preview.probed[datapath] = monotonic(), accepted
         return [
-            Refused(question.bridge, datapath, tuple(dict.fromkeys(entities)), what, app, table, code)
+            Refused(new_flows.bridge, datapath, tuple(dict.fromkeys(entities)), what, app, table, code)
             for (what, app, table, code), entities in by_reason.items()
         ]
 
-    def _choose_test_bridge(self, question: NewFlows) -> str | None:
+    def _choose_test_bridge(self, new_flows: NewFlows) -> str | None:
         """Choose a connected bridge on which to test the flows, or return None if there is none.
 
         The first choice is the bridge for which the flows are meant. The fallback is any vswitchctl bridge on
         the same datapath.
         """
-        datapath = question.spec.datapath_type
+        datapath = new_flows.spec.datapath_type
         same_datapath = [
             name for name, spec in sorted(self._ovs.owned.bridges.items()) if spec.datapath_type == datapath
         ]
-        candidates = (question.bridge, *same_datapath) if question.there else same_datapath
+        candidates = (new_flows.bridge, *same_datapath) if new_flows.there else same_datapath
         for name in candidates:
             if self._loop.openflow.connected(name):
                 return name
         return None
 
-    def _create_tester(self, question: NewFlows, bridge: str | None) -> FlowTester:
+    def _create_tester(self, new_flows: NewFlows, bridge: str | None) -> FlowTester:
         """Return a function that tests flows on a bridge. If `bridge` is None, use a temporary bridge."""
-        datapath = question.spec.datapath_type
+        datapath = new_flows.spec.datapath_type
         openflow = self._loop.openflow
         if bridge is not None:
             return lambda flows: {error.key: error.message for error in openflow.rehearse(bridge, flows)}
         if datapath not in self._probes:
-            temporary_bridge = probe_bridge(self._loop.ovs, datapath, question.spec.owner.topology)
+            temporary_bridge = probe_bridge(self._loop.ovs, datapath, new_flows.spec.owner.topology)
             self._probes[datapath] = self._cleanup.enter_context(temporary_bridge)
         probe = self._probes[datapath]
         return lambda flows: {error.key: error.message for error in openflow.rehearse_apart(probe, flows)}
@@ -283,9 +290,10 @@ def _find_unsupported_part(flow: Flow, rehearse: FlowTester) -> str:
     return f"match '{described.match_text}'" if only_match else f"actions '{described.actions_text}'"
 
 
-def _find_app(question: NewFlows, key: FlowKey) -> str:
+def _find_app(new_flows: NewFlows, key: FlowKey) -> str:
+    """Return the name of the app that has generated a flow."""
     return next(
-        name for name, parts in question.target.apps.items() if any(key in flows for flows in parts.values())
+        name for name, parts in new_flows.target.apps.items() if any(key in flows for flows in parts.values())
     )
 
 

@@ -66,6 +66,7 @@ class FlowPass:
         self._handover = Handover(zones)
         self._desired = DesiredState()
         self._existing: frozenset[str] = frozenset()
+        # The existing bridges that belong to a user's controller. The pass leaves their flows alone.
         self._controlled: set[str] = set()
         self._bridges: list[str] = []
         self._flushing = Lock()
@@ -127,7 +128,7 @@ class FlowPass:
             if bridge not in self._unreachable_bridges:
                 self._run_step(bridge, self._learn_zone_users)
 
-    def _held(self) -> list[str]:
+    def _held_bridges(self) -> list[str]:
         """Return the bridges of topologies that do not compile."""
         faults = self._desired.faults
         bridges = self._desired.ovs.bridges
@@ -140,12 +141,12 @@ class FlowPass:
 
         The daemon leaves their flows unchanged, but still connects to them to receive packet-in messages.
         """
-        return [bridge for bridge in self._held() if bridge not in self._desired.flows]
+        return [bridge for bridge in self._held_bridges() if bridge not in self._desired.flows]
 
     def _keep_held_zones_closed(self) -> set[int]:
         """Return and report the waiting zones that a topology still uses although it does not compile."""
         kept = set[int]()
-        for held in self._held():
+        for held in self._held_bridges():
             # Skip unreachable bridges, because no conntrack zone is reused while a bridge is unreachable.
             if held in self._unreachable_bridges:
                 continue
@@ -201,10 +202,10 @@ class FlowPass:
             for _ in threads.map(lambda bridge: self._run_step(bridge, self._update_flows), changed):
                 continue  # Iterating over the results re-raises any exception from the worker threads.
 
-    def _run_step(self, bridge: str, do: Callable[[str], None]) -> None:
+    def _run_step(self, bridge: str, step: Callable[[str], None]) -> None:
         self._on_step(f"waiting for bridge '{bridge}'")
         try:
-            do(bridge)
+            step(bridge)
         except RetryableError as error:
             self._mark_unreachable(bridge, error)
 
@@ -225,9 +226,9 @@ class FlowPass:
             self._previous_flows[bridge] = settled, observed
             # Mark the bridge as out of sync first, in case the flow update fails or is interrupted.
             self.replica.unsettle(bridge)
-        before, read = self._previous_flows.get(bridge, (None, None))
-        if before is not None and read is observed:
-            if self._update_changed_flows(bridge, target, before, observed):
+        baseline, baseline_observed = self._previous_flows.get(bridge, (None, None))
+        if baseline is not None and baseline_observed is observed:
+            if self._update_changed_flows(bridge, target, baseline, observed):
                 self._handover.waiting.pop(bridge, None)
                 self.replica.settle(bridge, target)
                 return
@@ -237,6 +238,8 @@ class FlowPass:
         uses = zone_uses(whole)
         self._prepare_unused_zones(bridge, uses)
         desired = self._handover.closed(bridge, whole, uses)
+        # `desired` is another object than `whole` if some flows are blocked until their zone is flushed. The
+        # bridge then does not count as settled.
         if desired is not whole or observed.owned != whole:
             self._install_flows(bridge, desired, observed.owned, observed.foreign, whole=True)
             if desired is not whole or self.replica.flows(bridge).owned != desired:
@@ -256,18 +259,18 @@ class FlowPass:
         )
         if any(conflicts) or not self._prepare_unused_zones(bridge, zone_uses(new)):
             return False
-        self._install_flows(bridge, new, old, {})
+        self._install_flows(bridge, new, old, foreign={})
         installed = self.replica.flows(bridge)
         return installed is observed and all(
             installed.owned.get(key) == new.get(key) for key in old.keys() | new.keys()
         )
 
     def _install_flows(
-        self, bridge: str, desired: FlowTable, there: FlowTable, foreign: FlowTable, *, whole: bool = False
+        self, bridge: str, desired: FlowTable, existing: FlowTable, foreign: FlowTable, *, whole: bool = False
     ) -> None:
         """Install a bridge's desired flows in one OpenFlow bundle, and verify the result.
 
-        Only the differences from the installed flows (`there`) are sent.
+        Only the differences from the installed flows (`existing`) are sent.
         """
         conflicts = desired.keys() & foreign.keys()
         for key in conflicts:
@@ -280,7 +283,7 @@ class FlowPass:
                     "must install"
                 ),
             )
-        delta = diff(desired, there)
+        delta = diff(desired, existing)
         add = delta.add
         if delta.change or conflicts:
             add = {key: wanted for key, (_, wanted) in delta.change.items()}
@@ -299,7 +302,7 @@ class FlowPass:
         old_values = (old_value for old_value, _ in delta.change.values())
         try:
             refused = self._openflow.apply(
-                bridge, add, list(delta.remove), progress, counted, blank=whole and not there
+                bridge, add, list(delta.remove), progress, counted, blank=whole and not existing
             )
             values = chain(add.values(), delta.remove.values(), old_values)
             installed = self.replica.read_back(bridge, chain(add, delta.remove), values)
@@ -334,6 +337,7 @@ class FlowPass:
         Open vSwitch binds a controller action to its meter only when the flow is added
         (ofproto_fix_controller_action in ofproto/ofproto.c).
         """
+        # The first byte of a key is the table.
         flows = {key: value for key, value in self.replica.flows(bridge).owned.items() if key[0] == PUNT.id}
         if flows:
             progress = self._begin(f"flows of {bridge}", len(flows))
@@ -346,15 +350,15 @@ class FlowPass:
         observed = self.replica.meters(bridge).owned
         unused = observed.keys() - desired.keys()
         if unused:
-            self._apply_meters(bridge, {}, (), unused)
+            self._apply_meters(bridge, put={}, present=(), remove=unused)
 
     def _apply_meters(
-        self, bridge: str, put: MeterTable, there: Collection[int], remove: Collection[int]
+        self, bridge: str, put: MeterTable, present: Collection[int], remove: Collection[int]
     ) -> None:
         progress = self._begin(f"meters of {bridge}", len(put) + len(remove))
         # Discard the cached meters first, because the switch may apply the changes without replying.
         self.replica.forget_meters(bridge)
-        refused = self._openflow.apply_meters(bridge, put, there, sorted(remove))
+        refused = self._openflow.apply_meters(bridge, put, present, sorted(remove))
         progress(len(put) + len(remove))
         for meter, reason in refused.items():
             owner = self._desired.meter_owners.get((bridge, meter))
@@ -416,7 +420,7 @@ class FlowPass:
 
     def updated_bridges(self) -> set[str]:
         """Return the bridges on which this pass has installed the flows of the current topologies."""
-        return set(self._reachable_bridges()).difference(self._held())
+        return set(self._reachable_bridges()).difference(self._held_bridges())
 
     def clear_released_state(self, bridge: str, released: BridgeHolders, current: BridgeHolders) -> bool:
         """Delete what a bridge has learned or counted for former holders. Return True on success."""
@@ -446,7 +450,7 @@ class FlowPass:
             # A zone that was flushed for one bridge is not flushed again, because it may be in use already.
             grantable = self._zones.grantable(self._handover.uses())
             uses = {(zone, user) for zone, user in grantable if zone not in held_zones}
-            blocker = self._old_users(ovs) if self._zones.had_another(uses) else ""
+            blocker = self._describe_zone_blockers(ovs) if self._zones.had_another(uses) else ""
             if blocker:
                 raise Unreachable(f"cannot reuse a conntrack zone yet: {blocker}")
             if uses:
@@ -485,7 +489,7 @@ class FlowPass:
     def _reachable_bridges(self) -> list[str]:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]
 
-    def _old_users(self, ovs: Ovs) -> str:
+    def _describe_zone_blockers(self, ovs: Ovs) -> str:
         """Return a message naming the bridges that block the reuse of conntrack zones, or ''.
 
         Unreachable bridges and leftover bridges block reuse, because their old flows may still use the zones.

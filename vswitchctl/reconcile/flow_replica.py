@@ -150,7 +150,7 @@ class FlowReplica:
         """
         if self._openflow.is_passive(bridge):
             return ObservedMeters(most=self._openflow.read_meters(bridge).most)
-        self.flows(bridge)
+        self.flows(bridge)  # If the bridge has changed, this call discards its cached meters.
         if bridge not in self._meters:
             self._meters[bridge] = self._openflow.read_meters(bridge)
         return self._meters[bridge]

@@ -1,6 +1,8 @@
 """Save the holders of numbers, so that a restarted daemon can tell whose state is on the switch.
 
 The flows cannot tell this, because two tenants get identical flows if they use the same names.
+
+A holder is the network, interface or router that uses a number, such as a conntrack zone.
 """
 
 from __future__ import annotations

@@ -237,7 +237,7 @@ class HostState:
         self._speeds = LinkSpeeds(netlink, ovs)
         self._libvirt_mismatches = (frozenset[str](), frozenset[str]())
         self._moved_taps = frozenset[tuple[str, str]]()
-        self._expected = "", 0.0
+        self._expected = "", 0.0  # The last planned topology, and the time until which it stays cached.
 
     def remember(self, desired: DesiredState) -> None:
         """Record the desired state of a finished pass."""
@@ -326,7 +326,7 @@ class HostState:
 
         def compile_detached(intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
             current = replace(facts, ofports=ovs.ofports, host_guard=self._host_guard(intent, netlink))
-            return contained.compile(intent, current, netlink, ovs, "")
+            return contained.compile(intent, current, netlink, ovs, keep="")
 
         return compile_detached
 

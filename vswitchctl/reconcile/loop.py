@@ -68,6 +68,7 @@ class DeadTunnels:
         For each tunnel that is down, the argument `down` says whether it was up before. Restarting
         ovs-vswitchd does not clear a failure.
         """
+        # A tunnel that has worked before gets no time to start up, so its deadline is in the past.
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
         deadlines = {key: since + TUNNEL_STARTUP_TIMEOUT for key, since in self._since.items()}
         self.next_due = min((deadline for deadline in deadlines.values() if deadline > now), default=None)
@@ -176,7 +177,7 @@ class Loop:
         self._dead_tunnels = DeadTunnels()
         self._lost_status = LostStatus(state.ovs)
         self.failed_ports = frozenset[PortKey]()
-        self._known: Intent = {}
+        self._last_intent: Intent = {}
         self._step = PassStep()
         self._pass = Pass()
         self._hanging: Pass | None = None
@@ -269,7 +270,7 @@ class Loop:
             return local
         remote = {key: number for key, number in last_ovs.ofports.items() if self.remote.at(key.bridge)}
         # Avoid copying the port numbers, because callers treat a new object as a change.
-        return local | remote if remote else local
+        return (local | remote) if remote else local
 
     def read_intent(self) -> Intent:
         return self.store.read()
@@ -420,7 +421,7 @@ class Loop:
         self.zones.follow(declared_zones, set(devices.desired.faults))
         devices.add()
         # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
-        if is_switch_over(self._known, intent):
+        if is_switch_over(self._last_intent, intent):
             try:
                 flows.correct(devices.desired, devices.ovs.owned.bridges)
             finally:
@@ -461,33 +462,33 @@ class Loop:
                 self.store.report(name, outcome.generation, status, reason)
         remaining, undeleted = parts(done.outcomes)
         self.store.report_removed(remaining, undeleted)
-        tunnels = {**done.desired.tunnels, **done.desired.lan_uplinks}
-        self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
+        links_by_port = {**done.desired.tunnels, **done.desired.lan_uplinks}
+        self.store.report_tunnels(frozenset(links_by_port[key] for key in dead if key in links_by_port))
         self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
         return done, flows.pass_changes
 
     def _edited_topologies(self, intent: Intent) -> set[str]:
         """Return the names of the topologies that were added, deleted or updated since the last pass."""
-        before = {name: stored.generation for name, stored in self._known.items()}
+        before = {name: stored.generation for name, stored in self._last_intent.items()}
         now = {name: stored.generation for name, stored in intent.items()}
         return {name for name, _ in before.items() ^ now.items()}
 
     def _record_intent(self, intent: Intent) -> None:
         """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
-        for name in self._edited_topologies(intent) & self._known.keys():
-            new_rules = _rules_by_cookie(intent[name], self._known[name]) if name in intent else {}
-            old_rules = _rules_by_cookie(self._known[name], intent.get(name))
+        for name in self._edited_topologies(intent) & self._last_intent.keys():
+            new_rules = _rules_by_cookie(intent[name], self._last_intent[name]) if name in intent else {}
+            old_rules = _rules_by_cookie(self._last_intent[name], intent.get(name))
             self.openflow.forget_counts(
                 cookie for cookie, rule in old_rules.items() if new_rules.get(cookie) != rule
             )
-        unseen = intent.keys() - self._known.keys()
+        unseen = intent.keys() - self._last_intent.keys()
         applied = self.store.applied() if unseen else {}
         # Reset a topology's ACL hit counts if this host has not yet applied its current version.
         # The old hit counts may belong to rules that were edited while the daemon was stopped.
         for name in unseen:
             if name not in applied or applied[name][0] != intent[name].generation:
                 self.openflow.forget_counts(_rules_by_cookie(intent[name]))
-        self._known = intent
+        self._last_intent = intent
 
     def _publish(self, done: Pass) -> None:
         with self._wake:
@@ -497,10 +498,10 @@ class Loop:
             self._step = PassStep()
             self._wake.notify_all()
 
-    def _begin(self, name: str, more: int) -> Progress:
+    def _begin(self, name: str, change_count: int) -> Progress:
         self.lock.progress(f"applying changes ({name})")
         with self._wake:
-            step = PassStep(self._step.done, self._step.total + more, name)
+            step = PassStep(self._step.done, self._step.total + change_count, name)
             self._step = step
             self._wake.notify_all()
         for watcher in self._watchers:

@@ -46,12 +46,15 @@ class LostStatus:
         return self._backoff.next_due()
 
     def repair(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
-        """Call this after each pass. A new doubt causes no request, as the status may be on its way."""
+        """Request a reconfiguration if a port's status is still doubtful. Call this after each pass.
+
+        A port that has only just become doubtful causes no request, because its status may be on its way.
+        """
         earlier = self._doubtful
         self._doubtful = doubtful_ports(netlink, ovs)
         now = time.monotonic()
         overdue = [owner for owner in earlier & self._doubtful if not self._backoff.waiting(owner, now)]
-        self._backoff.note(self._doubtful, earlier, set())
+        self._backoff.note(failures=self._doubtful, tried=earlier, overtaken=set())
         if overdue:
             LOG.debug("asking Open vSwitch for the status of %s", overdue[0].text, extra=about(overdue[0]))
             self._ovs.reconfigure()

@@ -1,4 +1,7 @@
-"""Delete what a bridge has learned or counted under numbers that their holders have released."""
+"""Delete what a bridge has learned or counted under numbers that their holders have released.
+
+A number is, for example, a VLAN tag or a port number. Its holder is the object that uses it.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ _PORT: Final = re.compile(rf"\b{OUT_PORT.field.name}={_NUMBER}|load:{_NUMBER}->{
 
 
 def _contains(pattern: re.Pattern[str], text: str, numbers: Collection[int]) -> bool:
+    """Check whether the pattern finds one of the numbers in the text of a flow."""
     return any(int(match[match.lastindex or 0], 0) in numbers for match in pattern.finditer(text))
 
 
@@ -49,16 +53,17 @@ class ReleasedState:
         self._reset_meters()
         self._reset_hit_counts()
 
-    def _numbers(self, kind: NumberKind) -> set[int]:
+    def _released_numbers(self, kind: NumberKind) -> set[int]:
         return {number for its_kind, number in self._released if its_kind == kind}
 
     def _reassigned(self, kind: NumberKind) -> set[int]:
-        return {number for number in self._numbers(kind) if (kind, number) in self._current}
+        """Return the released numbers that already have a new holder."""
+        return {number for number in self._released_numbers(kind) if (kind, number) in self._current}
 
     def _delete_learned_flows(self) -> None:
         # The entries of an audit that has only ended stay, because the daemon must save them first.
-        tags = self._numbers("tag")
-        ports = self._numbers("port")
+        tags = self._released_numbers("tag")
+        ports = self._released_numbers("port")
         audits = self._reassigned("audit")
         tables = {AUDIT_RECORD.id} if audits else set()
         if tags:
@@ -74,7 +79,7 @@ class ReleasedState:
             return
         keys = []
         for key, value, *_ in self._openflow.dump_tables(self._bridge, tables):
-            if key[0] == AUDIT_RECORD.id:
+            if key[0] == AUDIT_RECORD.id:  # The first byte of a key is the table.
                 is_released = cookie(value) in audits
             else:
                 text = describe(Flow(key, value)).text
@@ -95,7 +100,7 @@ class ReleasedState:
         meters = {number: installed[number] for number in numbers & installed.keys()}
         if not meters:
             return
-        refused = self._openflow.apply_meters(self._bridge, meters, meters, ())
+        refused = self._openflow.apply_meters(self._bridge, put=meters, present=meters, remove=())
         if refused:
             raise ApplyError(f"the switch refused to reset a meter: {min(refused.values())}")
 
@@ -116,7 +121,9 @@ class ReleasedState:
         # Open vSwitch stores the flag with the flow (OFPUTIL_FF_STATE in ofp-flow.h), so remove it again.
         self._change_flows(flows, (), "reset the counters of a flow")
         counted = self._openflow.counts(self._bridge, RULE_TABLES)
-        self._openflow.forget_counts([mark for mark in counted if without_rule(mark) in cookies])
+        self._openflow.forget_counts(
+            [flow_cookie for flow_cookie in counted if without_rule(flow_cookie) in cookies]
+        )
 
     def _change_flows(self, add: FlowTable, remove: Collection[bytes], purpose: str) -> None:
         refused = self._openflow.apply(self._bridge, add, remove)

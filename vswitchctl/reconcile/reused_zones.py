@@ -58,6 +58,7 @@ class Zones:
 
     def __init__(self, file: HolderFile | None = None, appctl: Callable[..., str] | None = None) -> None:
         self._appctl = appctl
+        # The zones that have the connections of several users, and so must be flushed completely.
         self._mixed: set[int] = set()
         self.holders: Mapping[int, Holder] = {}
         """The holder of each known zone. Other threads read it, so it is replaced instead of modified."""
@@ -98,6 +99,7 @@ class Zones:
             self._review({zone for zone, _ in uses})
 
     def _claims(self, zone: int) -> tuple[Holder, ...]:
+        """Return the holders to which the topologies assign a zone."""
         return () if self._declared is None else self._declared.claims(zone)
 
     def _review(self, zones: Collection[int]) -> None:
@@ -112,6 +114,7 @@ class Zones:
             if user == NO_USER:
                 continue
             claim = _find(self._declared.claims(zone), user)
+            # Without a saved record for this user, assume that its holder is unchanged.
             former = record if record is not None and cookie(record.owner) == user else claim
             claim = claim or _find_renamed(self._declared.claims(zone), former)
             if former is not None and former.owner.topology in self._frozen:

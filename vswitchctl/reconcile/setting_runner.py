@@ -100,12 +100,12 @@ class SettingRunner(Watcher):
             if unsettled or run.attempt.problems or run.thread
         }
         waiting: dict[Owner, Problem] = {}
-        known: list[tuple[Owner, Problem]] = []
+        known_problems: list[tuple[Owner, Problem]] = []
         with self._lock:
             self._inputs = inputs
             self._awaited = set()
             for run, items in wanted.items():
-                known += _owned_problems(run.attempt, items)
+                known_problems += _owned_problems(run.attempt, items)
                 for owner, reason in _unapplied(run, items, {name: generations[name] for name in unsettled}):
                     waiting.setdefault(owner, Problem("waiting", reason))
                     self._awaited.add(run)
@@ -116,8 +116,9 @@ class SettingRunner(Watcher):
             }
             delay = 0.0 if self._awaited else SETTLE_SECONDS
             self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
-        # If an owner has several problems, a mere warning gives way.
-        problems = dict(sorted(known, key=lambda entry: entry[1].status != "in-sync")) | waiting
+        # If an owner has several problems, the last one counts. Mere warnings therefore come first.
+        warnings_first = sorted(known_problems, key=lambda entry: entry[1].status != "in-sync")
+        problems = dict(warnings_first) | waiting
         return {name: _with_problems(name, outcome, problems) for name, outcome in outcomes.items()}
 
     def _with_leftovers(self, inputs: SettingInputs, outcomes: Mapping[str, Outcome]) -> dict[str, Outcome]:
@@ -192,15 +193,15 @@ class SettingRunner(Watcher):
         before = run.attempt
         attempt = before
         setting = run.setting
-        pause = math.inf
+        poll_delay = math.inf
         is_reachable = True
         try:
             if not must_apply:
-                pause = setting.poll()
-                must_apply = not pause
+                poll_delay = setting.poll()
+                must_apply = poll_delay == 0
             if must_apply:
                 attempt = Attempt(wanted, _converge(setting, wanted, inputs))
-                pause = setting.poll()
+                poll_delay = setting.poll()
         except Unreachable as error:
             is_reachable = False
             if not run.failures:
@@ -209,6 +210,7 @@ class SettingRunner(Watcher):
             if not isinstance(error, VswitchctlError | OSError):
                 LOG.exception("cannot update %s because of an internal error", setting.name)
             problem = Problem(setting.failure_status, f"cannot update {setting.name}: {error}")
+            # If there are no items, the problem is stored under the key None.
             attempt = Attempt(wanted, dict.fromkeys(wanted or [None], problem))
             must_apply = True
         _log_new_problems(before, attempt)
@@ -220,13 +222,13 @@ class SettingRunner(Watcher):
                 run.next_check = now + delay
             elif must_apply:
                 run.failures = 0
-                run.next_check = now + setting.check_interval if wanted else math.inf
+                run.next_check = (now + setting.check_interval) if wanted else math.inf
             unremoved = run.unremoved
             if attempt is not before:
                 run.unremoved = _find_unremoved(run, attempt)
                 run.generations = _generations(inputs)
                 run.attempt = attempt
-            run.next_poll = now + pause
+            run.next_poll = now + poll_delay
             run.thread = None
             if inputs is not self._inputs or run.has_drifted:
                 self._next_comparison = min(
@@ -279,6 +281,7 @@ def _converge(setting: HostSetting[Any, Any], wanted: _Items, inputs: SettingInp
     if observed is None:
         return setting.apply(values, inputs)
     difference = {key: value for key, value in values.items() if observed.get(key) != value}
+    # The value None asks the setting to remove a leftover item.
     difference |= dict.fromkeys(observed.keys() - values.keys())
     if not difference:
         return {}
@@ -332,13 +335,13 @@ def _log_new_problems(before: Attempt, attempt: Attempt) -> None:
 
 def _with_problems(topology: str, outcome: Outcome, problems: Mapping[Owner, Problem]) -> Outcome:
     """Add the problems of a topology's items to its outcome. What the pass says about an owner prevails."""
-    own = {owner: problem for owner, problem in problems.items() if owner.topology == topology}
-    if outcome.gone or not own:
+    topology_problems = {owner: problem for owner, problem in problems.items() if owner.topology == topology}
+    if outcome.gone or not topology_problems:
         return outcome
     failures = dict(outcome.failures)
     pending = dict(outcome.pending)
     remarks = dict(outcome.remarks)
-    for owner, (status, reason) in own.items():
+    for owner, (status, reason) in topology_problems.items():
         if status == "failed":
             failures.setdefault(owner, reason)
         elif status != "waiting":

@@ -69,6 +69,7 @@ class WatchedLock:
         self._lock = threading.RLock()
         self._depth = 0
         self._holder: Activity | None = None
+        # The activity inside `watching`, which runs without the lock.
         self._unlocked: Activity | None = None
 
     def __enter__(self) -> None:

@@ -28,6 +28,7 @@ class ArpLimit:
     """Limits the number of ARP requests per second. The class is not thread-safe."""
 
     def __init__(self) -> None:
+        # The time of each recent request, oldest first, by (budget, network, target address).
         self._sent = OrderedDict[tuple[Budget, int, int], float]()
         self._used = Counter[Budget]()
 
@@ -36,6 +37,7 @@ class ArpLimit:
 
         An allowed request counts towards the limit.
         """
+        # Forget the requests that are older than the interval, so that they no longer count.
         while self._sent and next(iter(self._sent.values())) <= now - REQUEST_INTERVAL:
             (budget, _, _), _ = self._sent.popitem(last=False)
             self._used[budget] -= 1

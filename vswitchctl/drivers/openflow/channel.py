@@ -50,6 +50,8 @@ _ABBREVIATED = 4
 _PAUSED = 5
 _RESUMED = 6
 
+_MIN_UPDATE_BYTES = 8
+
 _UPDATE = Struct(">HHB")
 """The binary format of the first three fields of a flow monitor update: length, event and table."""
 
@@ -111,11 +113,14 @@ class Channel:
         self._on_drift = on_drift
         self._on_packet = on_packet
         self._on_port = on_port
-        self._limit_xids = (0, 0)  # The requests that add and modify the meter for packet-ins.
+        # The IDs of the requests that add and modify the meter for packet-ins.
+        self._add_meter_xid = 0
+        self._modify_meter_xid = 0
         self._next_xid = 1
         self._monitor_xid = 0
-        self._over = False
+        self._is_lost = False
         self._awaited = range(0)
+        # None in the queue makes the waiting request fail as if the session were lost.
         self._replies: Queue[Reply | None] = Queue()
 
     def monitor(self) -> None:
@@ -125,12 +130,11 @@ class Channel:
 
     def ask_for_packets(self) -> None:
         """Enable packet-ins for this session, and install the meter that limits their rate."""
-        xids = self.reserve(4)
-        self._limit_xids = (xids[0], xids[1])
+        self._add_meter_xid, self._modify_meter_xid, format_xid, config_xid = self.reserve(4)
         # Adding the meter fails if it already exists, so always send a modify request as well.
-        add_meter = limit(xids[0], modify=False)
-        modify_meter = limit(xids[1], modify=True)
-        self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
+        add_meter = limit(self._add_meter_xid, modify=False)
+        modify_meter = limit(self._modify_meter_xid, modify=True)
+        self._send(add_meter + modify_meter + set_packet_in_format(format_xid) + set_config(config_xid))
 
     def send_packet(self, packet_out: bytes) -> None:
         """Send a packet-out without waiting for a result. The packet is lost if the session has ended."""
@@ -148,7 +152,7 @@ class Channel:
         self._replies = Queue()
         self._received_bytes = 0
         self._awaited = xids
-        if self._over:
+        if self._is_lost:
             raise self._session_lost_error()
         return xids
 
@@ -166,7 +170,7 @@ class Channel:
 
         Raises Unreachable if the session ends, or if no reply arrives for `timeout` seconds.
         """
-        deadline = time.monotonic() + self._limits.whole if self._limits.whole else None
+        deadline = (time.monotonic() + self._limits.whole) if self._limits.whole else None
         while True:
             try:
                 remaining = (
@@ -192,7 +196,7 @@ class Channel:
 
     def lost(self) -> None:
         """Mark the session as lost, so that a waiting request raises Unreachable."""
-        self._over = True
+        self._is_lost = True
         self._replies.put(None)
 
     def message(self, kind: int, xid: int, data: bytes) -> bool:
@@ -218,6 +222,7 @@ class Channel:
             return True
         if xid in self._awaited:
             self._received_bytes += len(data)
+            # Abort the request if its replies exceed the size limit. The limit 0 means no limit.
             if 0 < self._limits.octets < self._received_bytes:
                 self._awaited = range(0)
                 self._replies.put(None)
@@ -253,7 +258,7 @@ class Channel:
                 self.bridge,
                 extra={"bridge": self.bridge},
             )
-        elif xid == self._limit_xids[1]:
+        elif xid == self._modify_meter_xid:
             LOG.warning(
                 (
                     "bridge '%s' refused the controller meter, so the packets that it sends to the daemon "
@@ -262,7 +267,7 @@ class Channel:
                 self.bridge,
                 extra={"bridge": self.bridge},
             )
-        return xid in (PACKET_OUT_XID, *self._limit_xids)
+        return xid in (PACKET_OUT_XID, self._add_meter_xid, self._modify_meter_xid)
 
     def _session_lost_error(self) -> Unreachable:
         return Unreachable(
@@ -295,10 +300,10 @@ def reports_drift(updates: bytes) -> bool:
     """
     offset = 0
     while offset < len(updates):
-        if len(updates) - offset < 8:
+        if len(updates) - offset < _MIN_UPDATE_BYTES:
             return True
         length, event, table = _UPDATE.unpack_from(updates, offset)
-        if length < 8 or event == _RESUMED:
+        if length < _MIN_UPDATE_BYTES or event == _RESUMED:
             return True
         if event not in {_ABBREVIATED, _PAUSED} and not _is_learned(table, updates[offset : offset + length]):
             return True
@@ -307,7 +312,10 @@ def reports_drift(updates: bytes) -> bool:
 
 
 def _is_learned(table: int, update: bytes) -> bool:
-    """Check whether a `learn` action made a flow. Those of third-party apps may use any cookie."""
+    """Check whether a `learn` action made a flow.
+
+    In the learned tables of third-party apps, the cookie is not checked, because it may have any value.
+    """
     if table in LEARNED_IDS:
         return is_ours(int.from_bytes(update[_COOKIE], "big"))
     return is_learned_table(table)

@@ -49,7 +49,7 @@ def parse_meter_counts(bodies: Iterable[bytes]) -> dict[int, MeterCount]:
     """Parse meter counters, keyed by meter ID. Raises MalformedReplyError if a length is invalid."""
     counts: dict[int, MeterCount] = {}
     for body in bodies:
-        for offset, end, _ in records(body, _METER, "ofp_meter_stats", 1):
+        for offset, end, _ in records(body, _METER, "ofp_meter_stats", length_index=1):
             length = end - offset
             if (length - _METER.size) % ofp.OFP_METER_BAND_STATS_SIZE:
                 raise MalformedReplyError(

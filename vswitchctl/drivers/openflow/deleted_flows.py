@@ -28,7 +28,7 @@ class DeletedFlowCounts:
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
-        self._retried = RetriedWrite(
+        self._write_with_retry = RetriedWrite(
             file, "the hit counts of some ACL rules will be lost when the daemon restarts"
         )
         self._lock = threading.Lock()
@@ -51,6 +51,7 @@ class DeletedFlowCounts:
                 self._write()
 
     def forget(self, cookies: Iterable[int]) -> None:
+        """Discard the counters of these cookies on all bridges."""
         with self._lock:
             has_changed = False
             for forgotten in cookies:
@@ -63,7 +64,7 @@ class DeletedFlowCounts:
     def _write(self) -> None:
         if self._file is None:
             return
-        self._retried(partial(write_private, self._file, json.dumps(self._bridges).encode()))
+        self._write_with_retry(partial(write_private, self._file, json.dumps(self._bridges).encode()))
 
 
 def _read(file: Path) -> dict[str, Counts]:

@@ -116,6 +116,7 @@ class OpenFlowDriver:
         self._wanted: frozenset[str] = frozenset()
         self._changed = threading.Condition()
         self._locks: dict[str, threading.Lock] = {}
+        # The flows that were just installed in an empty bridge. The next read shares these objects.
         self._sent: dict[str, FlowTable] = {}
         self._deleted_counts = DeletedFlowCounts(former)
         self._packets = None if on_packet is None else PacketIns(on_packet, self._send_packet)
@@ -139,12 +140,13 @@ class OpenFlowDriver:
         self._sessions.want(bridges)
 
     def set_passive(self, bridges: Collection[str]) -> None:
-        """Name the bridges of a user's controller, whose sessions only read.
+        """Set the bridges that belong to a user's controller. The daemon only reads from these bridges.
 
-        Such a session gets neither packets nor flow changes, and installs no meter for packet-ins.
+        Their sessions receive neither packets nor flow changes, and install no meter for packet-ins.
         """
         changed = self._passive_bridges.symmetric_difference(bridges)
         self._passive_bridges = frozenset(bridges)
+        # A session subscribes to events when it opens, so close and reopen the affected sessions.
         if changed & self._wanted:
             self._sessions.want(self._wanted - changed)
             self._sessions.want(self._wanted)
@@ -223,7 +225,9 @@ class OpenFlowDriver:
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
             totals = self._deleted_counts.of(bridge)
             xids = channel.reserve(len(tables))
-            channel.send([b"".join(flow_request(*pair) for pair in zip(xids, tables, strict=True))])
+            channel.send(
+                [b"".join(flow_request(xid, table) for xid, table in zip(xids, tables, strict=True))]
+            )
             for body in bodies(channel, xids[-1], self._limits.silence):
                 add_counts(totals, body)
         return totals
@@ -410,22 +414,24 @@ class OpenFlowDriver:
         """
         self._flush(bridge, flush_zone, zones, "flush a conntrack zone")
 
-    def _flush(self, bridge: str, request: Callable[[int, T], bytes], what: Collection[T], does: str) -> None:
+    def _flush(
+        self, bridge: str, build_request: Callable[[int, T], bytes], items: Collection[T], operation: str
+    ) -> None:
         """Flush connections or whole zones from conntrack, and wait until the switch has finished.
 
-        If the switch refuses, raise ApplyError. The argument `does` names the operation in the error message,
+        If the switch refuses, raise ApplyError. The error message includes `operation`,
         for example 'delete a connection'.
         """
         with self._channel(bridge) as channel:
-            xids = channel.reserve(len(what) + 1)
-            requests = [request(xid, item) for xid, item in zip(xids, what, strict=False)]
+            xids = channel.reserve(len(items) + 1)
+            requests = [build_request(xid, item) for xid, item in zip(xids, items, strict=False)]
             channel.send([b"".join(requests) + barrier(xids[-1])])
             errors = [
                 reply for reply in channel.replies(xids[-1], REPLY_TIMEOUT) if reply.kind == MessageType.ERROR
             ]
         if errors:
             raise ApplyError(
-                f"bridge '{bridge}' refused the request to {does}. The OpenFlow error is: "
+                f"bridge '{bridge}' refused the request to {operation}. The OpenFlow error is: "
                 f"{error_text(errors[0].data)}"
             )
 
@@ -475,18 +481,18 @@ class OpenFlowDriver:
             channel.send_packet(packet_out)
 
     @contextlib.contextmanager
-    def _channel(self, bridge: str, turn: float = -1) -> Iterator[Channel]:
+    def _channel(self, bridge: str, busy_timeout: float = -1) -> Iterator[Channel]:
         """Reserve the bridge's OpenFlow session for this thread during the `with` block.
 
-        If another thread is using the session, wait at most `turn` seconds (-1 means no limit). Raises
-        Unreachable.
+        If another thread is using the session, wait at most `busy_timeout` seconds (-1 means no limit).
+        Raises Unreachable.
         """
         deadline = time.monotonic() + SESSION_TIMEOUT
         with self._changed:
             lock = self._locks.get(bridge)
             if lock is None:
                 raise Unreachable(f"the daemon does not maintain an OpenFlow session with bridge '{bridge}'")
-        if not lock.acquire(timeout=turn):
+        if not lock.acquire(timeout=busy_timeout):
             raise Unreachable(f"bridge '{bridge}' is busy with other requests", "try again later")
         try:
             with self._changed:

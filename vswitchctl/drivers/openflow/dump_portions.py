@@ -63,7 +63,7 @@ MAX_PAUSE = 0.01
 That is enough time for ovs-vswitchd to run its forwarding loop a few hundred times.
 """
 
-_MULTIPART_BODY = HEADER.size + 8
+_MULTIPART_BODY_OFFSET = HEADER.size + 8
 
 
 class Portion(NamedTuple):
@@ -81,7 +81,7 @@ def portions(counts: Mapping[int, int]) -> list[Portion]:
     """
     if sum(counts.values()) <= MAX_PORTION_FLOWS:
         return [Portion()]
-    return split_tables(counts, counts)
+    return split_tables(counts, tables=counts.keys())
 
 
 def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
@@ -94,10 +94,12 @@ def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Por
 
 
 def _split_table(table: int, flows: int) -> Iterator[Portion]:
-    bits = _SPLIT_BITS[: min(MAX_SPLIT_BITS, (flows // MAX_PORTION_FLOWS).bit_length())]
+    # Each cookie bit doubles the number of portions.
+    needed_bits = (flows // MAX_PORTION_FLOWS).bit_length()
+    bits = _SPLIT_BITS[: min(MAX_SPLIT_BITS, needed_bits)]
     for number in range(1 << len(bits)):
         # Spread the bits of `number` over the chosen bits of the cookie.
-        cookie = sum(bit for bit_index, bit in enumerate(bits) if number >> bit_index & 1)
+        cookie = sum(bit for bit_index, bit in enumerate(bits) if (number >> bit_index) & 1)
         yield Portion(table, cookie, mask=sum(bits))
 
 
@@ -127,11 +129,11 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
             raise ApplyError(
                 f"bridge '{channel.bridge}' refused the request to list its {what}: {error_text(reply.data)}"
             )
-        if reply.kind != MessageType.MULTIPART_REPLY or len(reply.data) < _MULTIPART_BODY:
+        if reply.kind != MessageType.MULTIPART_REPLY or len(reply.data) < _MULTIPART_BODY_OFFSET:
             raise MalformedReplyError(
                 f"the switch replied to a request for {what} with the unexpected message type {reply.kind}"
             )
-        yield reply.data[_MULTIPART_BODY:]
+        yield reply.data[_MULTIPART_BODY_OFFSET:]
 
 
 def request_portions(

@@ -51,19 +51,22 @@ def read_groups(channel: Channel, timeout: float) -> Iterator[Group]:
             counters[number] = packets, octets, body[start + _STATS.size : end]
     for body in request_multipart(channel, group_request, timeout, "groups"):
         for start, end, (_, kind, number) in records(body, _GROUP, "ofp_group_desc"):
-            packets, octets, of_buckets = counters.get(number, (0, 0, b""))
-            buckets = _parse_buckets(body[start + _GROUP.size : end], of_buckets)
+            packets, octets, bucket_counters = counters.get(number, (0, 0, b""))
+            buckets = _parse_buckets(body[start + _GROUP.size : end], bucket_counters)
             yield Group(number, _TYPES.get(kind, str(kind)), packets, octets, tuple(buckets))
 
 
 def _parse_buckets(data: bytes, counters: bytes) -> Iterator[Bucket]:
     for index, (start, end, (_, weight, port, group)) in enumerate(records(data, _BUCKET, "ofp_bucket")):
         # A bucket lacks counters if the group has changed between the two requests.
-        counter = counters[index * _COUNTER.size :][: _COUNTER.size].ljust(_COUNTER.size, b"\0")
+        counter_start = index * _COUNTER.size
+        counter = counters[counter_start : counter_start + _COUNTER.size]
+        packets, octets = _COUNTER.unpack(counter.ljust(_COUNTER.size, b"\0"))
         yield Bucket(
-            weight,
-            None if port == ofp.OFPP_ANY else port,
-            None if group == ofp.OFPG_ANY else group,
-            data[start + _BUCKET.size : end],
-            *_COUNTER.unpack(counter),
+            weight=weight,
+            watch_port=None if port == ofp.OFPP_ANY else port,
+            watch_group=None if group == ofp.OFPG_ANY else group,
+            actions=data[start + _BUCKET.size : end],
+            packets=packets,
+            octets=octets,
         )

@@ -133,7 +133,8 @@ class TlsSocket:
         """Send all data. Raises TimeoutError if sending stalls, and OSError if the connection fails."""
         unsent = memoryview(data)
         while unsent:
-            unsent = unsent[self._retry(partial(self._sock.send, unsent)) :]
+            sent_bytes = self._retry(partial(self._sock.send, unsent))
+            unsent = unsent[sent_bytes:]
 
     def _retry(self, call: Callable[[], Result]) -> Result:
         """Retry a non-blocking OpenSSL call until it succeeds, or raise TimeoutError.

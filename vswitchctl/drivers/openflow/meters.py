@@ -105,4 +105,5 @@ def program_meters(
     ]
     channel.send([b"".join(messages), barrier(xids[-1])])
     errors = (reply for reply in channel.replies(xids[-1], timeout) if reply.kind == MessageType.ERROR)
+    # The messages have consecutive xids in the order of `ids`. The last xid is that of the barrier.
     return {ids[reply.xid - xids.start]: error_text(reply.data) for reply in errors if reply.xid < xids[-1]}

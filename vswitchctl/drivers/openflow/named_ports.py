@@ -62,7 +62,7 @@ class NamedPorts:
                     self._observed = None
         with self._lock:
             if self._observed is None:
-                self._observed = self._look()
+                self._observed = self._build_observed_state()
             return self._observed
 
     def forget(self, bridge: str) -> None:
@@ -76,7 +76,8 @@ class NamedPorts:
         When a bridge becomes unused, vswitchctl deletes its own flows and meters there. Raises Unreachable.
         """
         failures = []
-        for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
+        removals_first = sorted(changes, key=lambda change: change.action is not Action.REMOVE)
+        for change in removals_first:
             try:
                 self._apply_change(change)
             except (Conflict, ApplyError) as error:
@@ -149,15 +150,15 @@ class NamedPorts:
 
     def _clear(self, bridge: str) -> None:
         """Delete vswitchctl's flows and meters from a bridge. OpenFlow cannot delete the bridge itself."""
-        refused = self._openflow.apply(bridge, {}, list(self._openflow.read(bridge).owned))
+        refused = self._openflow.apply(bridge, add={}, remove=list(self._openflow.read(bridge).owned))
         if refused:
             raise ApplyError(
                 f"bridge '{bridge}' refused to delete the flows of vswitchctl: {refused[0].message}"
             )
         meters = self._openflow.read_meters(bridge).owned
-        self._openflow.apply_meters(bridge, {}, (), sorted(meters))
+        self._openflow.apply_meters(bridge, put={}, present=(), remove=sorted(meters))
 
-    def _look(self) -> ObservedOvs:
+    def _build_observed_state(self) -> ObservedOvs:
         """Return the bridges and ports in use, with their OpenFlow port numbers.
 
         The caller must hold `self._lock`.
@@ -171,4 +172,11 @@ class NamedPorts:
                 if key in ports:
                     ofports[key] = number
         names: dict[str, Owner | None] = {name: spec.owner for name, spec in bridges.items()}
-        return ObservedOvs(OvsState(bridges, ports), ofports, {}, names, frozenset(), ())
+        return ObservedOvs(
+            owned=OvsState(bridges, ports),
+            ofports=ofports,
+            errors={},
+            names=names,
+            datapath_types=frozenset(),
+            foreign=(),
+        )

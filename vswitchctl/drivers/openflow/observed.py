@@ -22,14 +22,25 @@ _STATS_HEAD = 48
 """The number of bytes that precede the match in an ofp_flow_stats structure."""
 
 
+_MIN_FLOW_BYTES = _STATS_HEAD + 8
+"""The size of an ofp_flow_stats structure with an empty match and no instructions."""
+
+_OWNER_START = 24
+_OWNER_END = 30
+"""The first six bytes of the cookie, which identify the flow's owner, lie between these offsets."""
+
+
 class MalformedReplyError(ValueError):
     """A switch's message is shorter or longer than its length fields say."""
 
 
-def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tuple[int, int, Sequence[Any]]]:
+def records(
+    body: bytes, head: Struct, name: str, length_index: int = 0
+) -> Iterator[tuple[int, int, Sequence[Any]]]:
     """Yield (start offset, end offset, header fields) for each record in an OpenFlow reply.
 
-    `place` is the index of the length field in the header. Raises MalformedReplyError if a length is invalid.
+    `length_index` is the index of the length field in the header. Raises MalformedReplyError if a length is
+    invalid.
     """
     offset = 0
     while offset < len(body):
@@ -39,21 +50,21 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
                 f"the last {remaining} bytes of the reply are too short for an {name} structure"
             )
         values = head.unpack_from(body, offset)
-        if not head.size <= values[place] <= remaining:
+        if not head.size <= values[length_index] <= remaining:
             raise MalformedReplyError(
-                f"an {name} structure has the invalid length of {values[place]} bytes ({remaining} bytes "
-                "remain in the reply)"
+                f"an {name} structure has the invalid length of {values[length_index]} bytes "
+                f"({remaining} bytes remain in the reply)"
             )
-        yield offset, offset + values[place], values
-        offset += values[place]
+        yield offset, offset + values[length_index], values
+        offset += values[length_index]
 
 
-def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
+def record_heads(body: bytes, head: Struct, name: str, length_index: int = 0) -> Iterator[bytes]:
     """Yield the fixed-size header of each record in an OpenFlow multipart reply.
 
     The rest of each record is skipped for speed. Unlike os-ken, this function validates the record lengths.
     """
-    return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
+    return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, length_index))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,20 +100,20 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
     """
     offset = 0
     while offset < len(body):
-        if len(body) - offset < _STATS_HEAD + 8:
+        if len(body) - offset < _MIN_FLOW_BYTES:
             raise MalformedReplyError(
                 f"the last {len(body) - offset} bytes of the reply are too short for an ofp_flow_stats "
                 "structure"
             )
         length, cookie, packets, byte_count = _COUNTS.unpack_from(body, offset)
-        if not _STATS_HEAD + 8 <= length <= len(body) - offset:
+        if not _MIN_FLOW_BYTES <= length <= len(body) - offset:
             raise MalformedReplyError(
                 f"a flow has the invalid length of {length} bytes ({len(body) - offset} bytes remain in "
                 "the reply)"
             )
-        if cookie & MASK == MAGIC:
-            previous = counts.get(cookie, (0, 0))
-            counts[cookie] = previous[0] + packets, previous[1] + byte_count
+        if (cookie & MASK) == MAGIC:
+            earlier_packets, earlier_bytes = counts.get(cookie, (0, 0))
+            counts[cookie] = earlier_packets + packets, earlier_bytes + byte_count
         offset += length
 
 
@@ -118,25 +129,26 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
     for body in bodies:
         offset = 0
         while offset < len(body):
-            length, match = _read_lengths(body, offset)
-            record = _record_format(length, match)
-            stop = _run_end(body, offset, length)
+            length, match_length = _read_lengths(body, offset)
+            record = _record_format(length, match_length)
+            run_end = _run_end(body, offset, length)
             flows: Iterable[tuple[bytes, ...]] = (
                 (record.unpack_from(body, offset),)
-                if stop == offset + length
-                else record.iter_unpack(memoryview(body)[offset:stop])
+                if run_end == offset + length
+                else record.iter_unpack(memoryview(body)[offset:run_end])
             )
-            for table, priority, rest, cookie, fields, instructions in flows:
+            for table, priority, timeouts_and_flags, cookie, match_fields, instructions in flows:
                 if cookie[0] != _OWN_COOKIE_PREFIX:
-                    foreign[table + priority + fields] = cookie + rest + instructions
+                    foreign[table + priority + match_fields] = cookie + timeouts_and_flags + instructions
                 elif cookie[6:] == _LEARNED_COOKIE_SUFFIX:
                     learned += 1
                 else:
-                    key = table + priority + fields
-                    value = cookie + rest + instructions
+                    key = table + priority + match_fields
+                    value = cookie + timeouts_and_flags + instructions
+                    # A flow that equals the sent one is taken from `sent` below.
                     if missing.pop(key, None) != value:
                         owned[key] = value
-            offset = stop
+            offset = run_end
     if sent:
         # Replace the dict `missing`, because a dict does not free memory when items are removed.
         absent = list(missing)
@@ -158,17 +170,18 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
     Raises MalformedReplyError if either length is invalid.
     """
     remaining = len(body) - offset
-    if remaining < _STATS_HEAD + 8:
+    if remaining < _MIN_FLOW_BYTES:
         raise MalformedReplyError(
             f"the last {remaining} bytes of the reply are too short for an ofp_flow_stats structure"
         )
-    length, match = _LENGTHS.unpack_from(body, offset)
-    if match < 4 or _STATS_HEAD + (match + 7 & ~7) > length or length > remaining:
+    length, match_length = _LENGTHS.unpack_from(body, offset)
+    # The match has a header of 4 bytes, and is padded to a multiple of 8 bytes.
+    if match_length < 4 or _STATS_HEAD + ((match_length + 7) & ~7) > length or length > remaining:
         raise MalformedReplyError(
-            f"a flow in the reply has invalid lengths: {length} bytes for the flow and {match} bytes "
+            f"a flow in the reply has invalid lengths: {length} bytes for the flow and {match_length} bytes "
             f"for its match ({remaining} bytes remain)"
         )
-    return length, match
+    return length, match_length
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
@@ -180,7 +193,9 @@ def _run_end(body: bytes, offset: int, length: int) -> int:
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
         return following
-    last = len(body) - _STATS_HEAD - 8 + 1
+    last = len(body) - _MIN_FLOW_BYTES + 1
+    # A column holds the same length byte of all following records, assuming that they have this length. The
+    # number of equal bytes at its start is the number of records that agree in this byte.
     columns = (body[offset + at : last + at : length] for at in _LENGTH_BYTES)
     count = min(len(column) - len(column.lstrip(column[:1])) for column in columns)
     return offset + min(count, (len(body) - offset) // length) * length
@@ -191,15 +206,16 @@ _LENGTH_BYTES = (0, 1, 50, 51)
 
 
 @function_cache(maxsize=4096)
-def _record_format(length: int, match: int) -> Struct:
+def _record_format(length: int, match_length: int) -> Struct:
     """Return the `struct` format for an ofp_flow_stats record (OpenFlow 1.4.1 section 7.3.5.2).
 
-    `length` and `match` are the sizes of the record and of its match, in bytes. The format skips the
+    `length` and `match_length` are the sizes of the record and of its match, in bytes. The format skips the
     counters.
     """
-    padded = match + 7 & ~7
+    padded = (match_length + 7) & ~7
+    # The header yields the table, the priority, the timeouts with the flags, and the cookie.
     head = "2xs9x2s6s4x8s16x4x"
-    return Struct(f">{head}{match - 4}s{padded - match}x{length - _STATS_HEAD - padded}s")
+    return Struct(f">{head}{match_length - 4}s{padded - match_length}x{length - _STATS_HEAD - padded}s")
 
 
 _COUNTED = Struct(">HBxII2s6s4x8sQQ2xH")
@@ -225,7 +241,8 @@ class FlowDump:
         self._decompress_lock = Lock()
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
         for number, body in enumerate(bodies):
-            for owner in {body[offset + 24 : offset + 30] for offset in _flow_offsets(body)}:
+            owners = {body[offset + _OWNER_START : offset + _OWNER_END] for offset in _flow_offsets(body)}
+            for owner in owners:
                 self._by_owner[owner].append(number)
             self._deflated.append(zlib.compress(body, 1))
 
@@ -248,16 +265,28 @@ class FlowDump:
             return [
                 _parse_counted_flow(body, offset)
                 for offset in _flow_offsets(body)
-                if body[offset + 24 : offset + 30] in owners
+                if body[offset + _OWNER_START : offset + _OWNER_END] in owners
             ]
 
 
 def _parse_counted_flow(body: bytes, offset: int) -> CountedFlow:
-    length, table, seconds, nanoseconds, priority, rest, cookie, packets, byte_count, match = (
-        _COUNTED.unpack_from(body, offset)
-    )
-    key = b"%c%b%b" % (table, priority, body[offset + 52 : offset + _STATS_HEAD + match])
-    value = cookie + rest + body[offset + _STATS_HEAD + (match + 7 & ~7) : offset + length]
+    (
+        length,
+        table,
+        seconds,
+        nanoseconds,
+        priority,
+        timeouts_and_flags,
+        cookie,
+        packets,
+        byte_count,
+        match_length,
+    ) = _COUNTED.unpack_from(body, offset)
+    match_start = offset + _STATS_HEAD
+    instructions_start = match_start + ((match_length + 7) & ~7)  # The match is padded to 8 bytes.
+    # The key omits the 4-byte header of the match.
+    key = b"%c%b%b" % (table, priority, body[match_start + 4 : match_start + match_length])
+    value = cookie + timeouts_and_flags + body[instructions_start : offset + length]
     return CountedFlow(key, value, packets, byte_count, seconds + nanoseconds / 1e9)
 
 

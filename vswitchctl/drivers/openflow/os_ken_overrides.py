@@ -186,12 +186,16 @@ def _count_overflow_bytes(message: bytes) -> int:
     In Open vSwitch 3.1, a packet of nearly 64 KiB overflows the message's 16-bit length field. A VM controls
     the excess bytes, so they must never be parsed as the next OpenFlow message.
     """
+    # Byte 1 is the message type, and bytes 8 to 15 are the vendor and the subtype. An overflowed length can
+    # cut the message within these bytes, so compare only those that have arrived.
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0
-    packet = int.from_bytes(message[18:20], "big") if len(message) >= 20 else 0
-    if 4 + _MIN_FRAME_BYTES <= packet <= len(message) - 16:
+    # The first property starts at byte 16. It has a header of 4 bytes, followed by the packet.
+    packet_property_length = int.from_bytes(message[18:20], "big") if len(message) >= 20 else 0
+    if 4 + _MIN_FRAME_BYTES <= packet_property_length <= len(message) - 16:
         return 0
-    return int.from_bytes(message[2:4], "big") + 0x10000 - len(message)
+    true_length = int.from_bytes(message[2:4], "big") + 0x10000
+    return true_length - len(message)
 
 
 class _HandshakeLimit:

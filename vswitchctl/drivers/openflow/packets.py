@@ -73,8 +73,10 @@ def packet_outs(packets: Packets) -> Iterator[bytes]:
     """Encode packet-out messages of equal size, and yield them in chunks of a few hundred kB."""
     if packets.bodies:
         length = len(packets.bodies[0])
-        head = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
-        head = message(MessageType.PACKET_OUT, PACKET_OUT_XID, head + bytes(length))[:-length]
+        fixed_fields = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
+        # All messages start with the same bytes, so encode one with a blank body and cut that body off.
+        template = message(MessageType.PACKET_OUT, PACKET_OUT_XID, fixed_fields + bytes(length))
+        head = template[:-length]
         step = max(1, BUFFER_BYTES // (len(head) + length))
         for start in range(0, len(packets.bodies), step):
             yield head + head.join(packets.bodies[start : start + step])
@@ -100,12 +102,15 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
         if opcode is None or data[1] != MessageType.EXPERIMENTER:
             return None
         packet = properties[_PACKET]
+        # Four bytes of padding precede the cookie.
         cookie = int.from_bytes(properties.get(_COOKIE, b"")[4:], "big")
         table = int.from_bytes(properties.get(_TABLE, b"")[:1], "big")
         fields = dict(_parse_fields(properties.get(_METADATA, b"")))
     except (StructError, LookupError, ValueError):
         return None
     if userdata.startswith(SHARED):
+        # Userdata that starts with SHARED names a tenant. The table and the opcode are then in a register, as
+        # its high and its low byte.
         table, opcode = divmod(fields.get(PUNT_REASON.field.name, 0) & PUNT_REASON.mask, 0x100)
         if opcode == Opcode.LOG:
             cookie = fields.get(PUNT_RULE.field.name, 0)
@@ -138,7 +143,7 @@ def _parse_properties(data: bytes) -> Iterator[tuple[int, bytes]]:
                 "bytes remain in the message)"
             )
         yield kind, data[offset + 4 : offset + length]
-        offset += length + 7 & ~7
+        offset += (length + 7) & ~7  # A property is padded to a multiple of 8 bytes.
 
 
 def _parse_fields(data: bytes) -> Iterator[tuple[str, int]]:
@@ -155,6 +160,7 @@ def _parse_fields(data: bytes) -> Iterator[tuple[str, int]]:
                 f"a match field is {length} bytes long, but only {len(data) - offset - 4} bytes remain "
                 "in the message"
             )
+        # The low 9 bits of the header hold the length and the mask flag, and do not identify the field.
         field = BY_HEADER.get(header & ~0x1FF)
         if field is not None and length == field.length * (2 if header & HAS_MASK else 1):
             yield field.name, int.from_bytes(data[offset + 4 : offset + 4 + field.length], "big")
@@ -203,9 +209,9 @@ class PacketIns:
 
     def put(self, bridge: str, data: bytes) -> None:
         """Queue a packet-in without blocking. The thread of an OpenFlow session calls this method."""
-        share = _read_tenant_key(data) or bridge
+        queue_key = _read_tenant_key(data) or bridge
         with self._changed:
-            if self._waiting.put(share, (bridge, data)) is not None:
+            if self._waiting.put(queue_key, (bridge, data)) is not None:
                 self._dropped += 1
             self._changed.notify()
 

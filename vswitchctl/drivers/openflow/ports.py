@@ -41,7 +41,7 @@ def is_port_added_or_deleted(data: bytes) -> bool:
 
 def parse_port_names(body: bytes) -> Iterator[tuple[str, int]]:
     """Yield the name and the number of each port. Raises MalformedReplyError if a length is invalid."""
-    for head in record_heads(body, _PORT, "ofp_port", 1):
+    for head in record_heads(body, _PORT, "ofp_port", length_index=1):
         port = parser.OFPPort.parser(head, 0)
         if port.port_no <= ofp.OFPP_MAX:
             yield port.name.decode(errors="replace"), port.port_no

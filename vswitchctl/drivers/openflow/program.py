@@ -109,7 +109,8 @@ def message_length(mod: Mod) -> int:
 
 
 def _length(shape: Shape) -> int:
-    return _flow_mod(*shape[1:]).size + _BUNDLE_HEADER_BYTES
+    _, key_length, value_length = shape
+    return _flow_mod(key_length, value_length).size + _BUNDLE_HEADER_BYTES
 
 
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
@@ -119,11 +120,11 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
     at `xid`. If a bundle ID is given, the messages are added to that OpenFlow bundle.
     """
     for (_, key_length, value_length), begin, end in _runs(mods):
-        shape = _flow_mod(key_length, value_length)
-        step = max(1, BUFFER_BYTES // shape.size)
-        for start in range(begin, end, step):
-            part = mods[start : min(start + step, end)]
-            yield shape.pack(part, xid, bundle)
+        template = _flow_mod(key_length, value_length)
+        batch_size = max(1, BUFFER_BYTES // template.size)
+        for start in range(begin, end, batch_size):
+            part = mods[start : min(start + batch_size, end)]
+            yield template.pack(part, xid, bundle)
             xid += len(part)
 
 
@@ -143,17 +144,23 @@ class _FlowMod:
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
-        match = key_length - 3
+        match = key_length - 3  # The table and the priority precede the match in a key.
+        # The cookie, the timeouts and the flags precede the instructions in a value.
         instructions = max(0, value_length - 14)
+        # The match has a header of 4 bytes, and is padded to a multiple of 8 bytes.
         instructions_at = _MATCH_OFFSET + (match + 4 + 7) // 8 * 8
         self.size = instructions_at + instructions
         self._adds = value_length > 0
-        self._key_spans = (_Span(24, 0, 1), _Span(30, 1, 2), _Span(_MATCH_OFFSET + 4, 3, match))
+        self._key_spans = (
+            _Span(to=24, start=0, length=1),  # The table.
+            _Span(to=30, start=1, length=2),  # The priority.
+            _Span(to=_MATCH_OFFSET + 4, start=3, length=match),
+        )
         self._value_spans = (
-            _Span(8, 0, 8),  # The cookie.
-            _Span(26, 8, 4),  # The idle and hard timeouts.
-            _Span(44, 12, 2),  # The flags.
-            _Span(instructions_at, 14, instructions),
+            _Span(to=8, start=0, length=8),  # The cookie.
+            _Span(to=26, start=8, length=4),  # The idle and hard timeouts.
+            _Span(to=44, start=12, length=2),  # The flags.
+            _Span(to=instructions_at, start=14, length=instructions),
         )
         blank = bytearray(self.size)
         blank[25] = _ADD if self._adds else _DELETE_STRICT
@@ -198,6 +205,7 @@ def _encode_xids(first: int, count: int) -> bytes:
 
 
 def _fill_columns(buffer: bytearray, source: bytes, count: int, span: _Span) -> None:
+    """Copy the span into each of the `count` messages, with one strided assignment for each byte."""
     size = len(buffer) // count
     step = len(source) // count
     for offset in range(span.length):
@@ -205,6 +213,7 @@ def _fill_columns(buffer: bytearray, source: bytes, count: int, span: _Span) -> 
 
 
 def _fill_each(buffer: bytearray, source: bytes, count: int, span: _Span) -> None:
+    """Copy the span into each of the `count` messages, with one assignment for each message."""
     size = len(buffer) // count
     step = len(source) // count
     for number in range(count):
@@ -224,6 +233,9 @@ FLOWS_PER_BUNDLE = 500
 With small bundles, the switch can process one bundle while the driver sends the next. Bundles of 4,000 flows
 are 10% slower.
 """
+
+_XIDS_PER_BUNDLE = FLOWS_PER_BUNDLE + 2
+"""A bundle needs a transaction ID for its open request, for each flow, and for its commit request."""
 
 SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
 """The number of flows that are sorted by size at a time. Sorting speeds up their encoding."""
@@ -268,12 +280,12 @@ def program(
     return failures
 
 
-def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
+def _split_sendable(unsorted: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
     """Separate the flows that fit into an OpenFlow message from the flows that are too long.
 
     Return two lists: the flow-mods that fit, sorted by size, and an error for each oversized flow.
     """
-    mods = sort_by_shape(some)
+    mods = sort_by_shape(unsorted)
     if all(_length(shape) <= MAX_MESSAGE_BYTES for shape, _, _ in _runs(mods)):
         return mods, []
     failures = [FlowFailure(mod[0], _TOO_LONG) for mod in mods if message_length(mod) > MAX_MESSAGE_BYTES]
@@ -292,7 +304,8 @@ class _InitialFill:
         self.last: list[Mod] = []
         self._channel = channel
         self._coming = self._defer_table_zero(mods) if count > FLOWS_PER_BUNDLE else iter(mods)
-        self._xids = channel.reserve((count // FLOWS_PER_BUNDLE + 1) * (FLOWS_PER_BUNDLE + 2) + 1)
+        self._xids = channel.reserve((count // FLOWS_PER_BUNDLE + 1) * _XIDS_PER_BUNDLE + 1)
+        # The keys and the values of each bundle that has been sent, for a retry.
         self._parts: list[tuple[Sequence[FlowKey], Sequence[FlowValue | None]]] = []
         self._failures: list[FlowFailure] = []
 
@@ -312,15 +325,16 @@ class _InitialFill:
         progress(len(self._failures))
         failed: set[int] = set()
         for reply in self._channel.replies(self._xids[-1], timeout):
-            part, position = divmod(reply.xid - self._xids.start, FLOWS_PER_BUNDLE + 2)
+            part, position = divmod(reply.xid - self._xids.start, _XIDS_PER_BUNDLE)
             if reply.kind == MessageType.ERROR and part < len(self._parts):
                 failed.add(part)
             elif (
                 reply.kind == MessageType.BUNDLE_CONTROL
-                and position == FLOWS_PER_BUNDLE + 1
+                and position == _XIDS_PER_BUNDLE - 1  # This is the commit request.
                 and part not in failed
             ):
-                progress(len(self._parts[part][0]))
+                keys, _ = self._parts[part]
+                progress(len(keys))
         for part in sorted(failed):
             mods = list(zip(*self._parts[part], strict=True))
             self._failures += _commit_with_retries(self._channel, mods, timeout)
@@ -338,7 +352,7 @@ class _InitialFill:
 
     def _messages(self, mods: Sequence[Mod]) -> bytes:
         """Encode the next bundle as an open request, the flow-mods and a commit request."""
-        xid = self._xids[len(self._parts) * (FLOWS_PER_BUNDLE + 2)]
+        xid = self._xids[len(self._parts) * _XIDS_PER_BUNDLE]
         self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
         open_request = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
         commit_request = bundle_control(xid + FLOWS_PER_BUNDLE + 1, xid, Bundle.COMMIT_REQUEST)

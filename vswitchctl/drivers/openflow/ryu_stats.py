@@ -69,6 +69,7 @@ class _Datapath:
     def send_msg(self, request: Any) -> None:
         done, replies = self._waiters[self.id].pop(request.xid)
         request.serialize()
+        # The first byte is the protocol version, which must be that of the session.
         self._channel.send([bytes([VERSION]) + request.buf[1:]])
         for kind, xid, data in self._channel.replies(request.xid, REPLY_TIMEOUT):
             if kind == MessageType.ERROR:
@@ -81,7 +82,7 @@ class _Datapath:
         done.set()
 
 
-_UNCHANGED = {
+_SAME_LAYOUT = {
     "desc": (ofctl_v1_3.get_desc_stats, 0),
     "table": (ofctl_v1_3.get_table_stats, 0),
     "tablefeatures": (ofctl_v1_3.get_table_features, 0),
@@ -108,22 +109,22 @@ _SELECTED_AFTERWARDS = {"groupdesc": "group_id", "portdesc": "port_no"}
 
 def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> Any:
     """Return what /stats/KIND has for a bridge. `numbers` selects a port, a queue, a meter or a group."""
-    functions = _UNCHANGED | _WITH_PROPERTIES
+    functions = _SAME_LAYOUT | _WITH_PROPERTIES
     if kind not in functions:
         known = ", ".join(sorted([*functions, "switches", "flow", "aggregateflow"]))
         raise NotFound(f"OpenFlow 1.3 has no statistics named '{kind}'", f"use one of these: {known}")
-    function, most = functions[kind]
-    key = _SELECTED_AFTERWARDS.get(kind)
-    if len(numbers) > (1 if key else most):
+    function, max_numbers = functions[kind]
+    filter_key = _SELECTED_AFTERWARDS.get(kind)
+    if len(numbers) > (1 if filter_key else max_numbers):
         raise NotFound(f"the path has too many parts for /stats/{kind}", "remove the last part")
-    version = ofp.OFP_VERSION if kind in _UNCHANGED else VERSION
-    result = _Datapath(channel, version).call(function, *numbers[:most])
+    version = ofp.OFP_VERSION if kind in _SAME_LAYOUT else VERSION
+    result = _Datapath(channel, version).call(function, *numbers[:max_numbers])
     if kind == "queueconfig":
         return _queues_by_port(result)
     if kind in _WITH_PROPERTIES:
         result = [_without_properties(entry) for entry in result]
-    if key and numbers and numbers[0] is not None:
-        result = [entry for entry in result if entry[key] == numbers[0]]
+    if filter_key and numbers and numbers[0] is not None:
+        result = [entry for entry in result if entry[filter_key] == numbers[0]]
     return result
 
 
@@ -153,13 +154,14 @@ class FlowSelection:
         try:
             match = ofctl_v1_3.to_match(_PROTOCOL, dict(wanted.match))
             match.serialize(self._match, 0)
+            # A negative priority means that the filter accepts every priority.
             self._priority = str_to_int(wanted.priority)
             self._port = numbers.ofp_port_from_user(wanted.out_port)
             self._group = numbers.ofp_group_from_user(wanted.out_group)
             mask = str_to_int(wanted.cookie_mask)
             table = numbers.ofp_table_from_user(wanted.table_id)
             self._whole = Portion(table, str_to_int(wanted.cookie) & mask, mask)
-            self._request(0, *self._whole)
+            self._request(0, *self._whole)  # Encoding a request detects numbers that are out of range.
         except Exception as error:  # The converters of os-ken and netaddr share no base class.
             raise UserError(
                 f"the filter has an invalid value: {error}", "write each value as ofctl_rest expects it"
@@ -186,7 +188,9 @@ class FlowSelection:
         counts = count_flows(channel, REPLY_TIMEOUT)
         wanted = []
         for part in portions(counts) if table == ofp.OFPTT_ALL else split_tables(counts, [table]):
-            if not (part.cookie ^ cookie) & part.mask & mask:
+            # Skip a portion if it requires another value than the filter in some bit of the cookie.
+            conflicting_bits = (part.cookie ^ cookie) & part.mask & mask
+            if not conflicting_bits:
                 wanted.append(Portion(part.table, part.cookie | cookie, part.mask | mask))
         try:
             bodies = list(request_portions(channel, wanted, REPLY_TIMEOUT, self._request))
@@ -201,7 +205,8 @@ class FlowSelection:
                 if self._priority < 0 or flow["priority"] == self._priority:
                     match_start = start + _FLOW.size - _TLV.size
                     flow["match"] = _match(body[start + _FLOW.size : match_start + match_length])
-                    flow["actions"] = _actions(body[match_start + (match_length + 7 & ~7) : end])
+                    padded_length = (match_length + 7) // 8 * 8
+                    flow["actions"] = _actions(body[match_start + padded_length : end])
                     yield flow
 
 
@@ -209,7 +214,7 @@ def _match(data: bytes) -> Entry:
     """Convert a match field by field, because os-ken is slow and many flows share a field."""
     fields: Entry = {}
     while len(data) >= _TLV.size:
-        end = _TLV.size + data[3]
+        end = _TLV.size + data[3]  # The last byte of an OXM header is the length of the value.
         fields |= _match_field(data[:end])
         data = data[end:]
     return fields
@@ -224,13 +229,16 @@ def _match_field(field: bytes) -> Entry:
 @function_cache(maxsize=4096)
 def _actions(instructions: bytes) -> list[Any]:
     texts = []
-    for start, end, (kind, _) in records(instructions, _TLV, "ofp_instruction", 1):
+    for start, end, (kind, _) in records(instructions, _TLV, "ofp_instruction", length_index=1):
         instruction = instructions[start:end]
         if kind != ofp.OFPIT_APPLY_ACTIONS:
             texts += ofctl_v1_3.actions_to_str([parser.OFPInstruction.parser(instruction, 0)])
             continue
         actions = instruction[ofp.OFP_INSTRUCTION_ACTIONS_SIZE :]
-        texts += [_action(actions[first:last]) for first, last, _ in records(actions, _TLV, "ofp_action", 1)]
+        texts += [
+            _action(actions[first:last])
+            for first, last, _ in records(actions, _TLV, "ofp_action", length_index=1)
+        ]
     return texts
 
 

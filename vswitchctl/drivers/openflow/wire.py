@@ -186,6 +186,7 @@ class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
 def set_meter(xid: int, meter_id: int, value: MeterValue, *, exists: bool) -> bytes:
     """Add a meter, or modify the meter if it exists."""
     command = ofp.OFPMC_MODIFY if exists else ofp.OFPMC_ADD
+    # An encoded meter consists of two bytes of flags, followed by the bands.
     flags = int.from_bytes(value[:2])
     bands = [_EncodedBands(value[2:])]
     return _serialize(xid, parser.OFPMeterMod(_PROTOCOL, command, flags, meter_id, bands))

@@ -22,9 +22,9 @@ support LACP, the bond keeps working in active-backup mode.
 
 def set_bond(row: Any, bond: BondSpec | None) -> None:
     """Write the bond settings to a Port row, or clear them if `bond` is None."""
-    lacp = bond is not None and bond.lacp != "off"
+    uses_lacp = bond is not None and bond.lacp != "off"
     other_settings = {key: value for key, value in row.other_config.items() if key not in LACP}
-    wanted = {**other_settings, **(LACP if lacp else {})}
+    wanted = {**other_settings, **(LACP if uses_lacp else {})}
     if row.other_config != wanted:
         row.other_config = wanted
     for column, value in (("bond_mode", bond and bond.mode), ("lacp", bond and bond.lacp)):
@@ -43,6 +43,7 @@ def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
         return None
     lacp = optional_value(row.lacp) or "off"
     has_lacp_settings = lacp == "off" or LACP.items() <= row.other_config.items()
+    # If the LACP settings are incomplete, report an empty mode, so that the port gets repaired.
     return BondSpec(
         tuple(sorted(names)), optional_value(row.bond_mode) or "", lacp if has_lacp_settings else ""
     )
@@ -77,4 +78,6 @@ def link_down_status(interfaces: Iterable[Any]) -> bool | None:
         return None
     if "down" in states:
         return True
-    return False if any(optional_value(interface.ofport) == -1 for interface in interfaces) else None
+    # Open vSwitch reports the port number -1 for a device that it cannot open.
+    is_missing = any(optional_value(interface.ofport) == -1 for interface in interfaces)
+    return False if is_missing else None

@@ -99,7 +99,7 @@ class OvsdbDriver:
         self._on_transaction = on_transaction or (lambda seconds, done: None)
         self._reader = RowReader()
         self._snapshot: Snapshot | None = None
-        self._confirm_cfg = 0
+        self._awaited_cfg = 0
         self._zone_timeouts = ZoneTimeouts(remote, pki_dir)
         self._identity = Identity(pki_dir)
         self._database = SwitchDatabase(remote, on_change, self._reader.forget, timeout, self._identity)
@@ -153,6 +153,7 @@ class OvsdbDriver:
             refused, refusal = self._transact(batch)
             if refusal is not None and len(batch) > 1 and refusal.error in _ONE_ROW_ERRORS:
                 half = len(batch) // 2
+                # `pending` is a stack, so the first half is tried first.
                 pending += [batch[half:], batch[:half]]
                 continue
             failures += refused
@@ -296,7 +297,7 @@ class OvsdbDriver:
         with self._database.lock:
             root = root_row(self._api.tables)
             # Use `min`, because the counter `next_cfg` restarts at 0 if the database is recreated.
-            applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
+            applied = root is None or root.cur_cfg >= min(self._awaited_cfg, root.next_cfg)
             return self._database.seqno, applied
 
     def _current_snapshot(self) -> Snapshot:
@@ -355,7 +356,7 @@ class OvsdbDriver:
         except TransactionRefused as refusal:
             return refusal
         if next_cfg.result is not None:
-            self._confirm_cfg = next_cfg.result
+            self._awaited_cfg = next_cfg.result
         return None
 
 
@@ -370,8 +371,8 @@ def _must_clear_queues(change: Change) -> bool:
     wanted = change.desired
     if observed is not None and NO_QOS in observed.drift:
         return True
-    changed = observed is not None and (observed.queues is not None or observed.drift)
-    return changed and (wanted is None or wanted.queues is None)
+    may_have_queues = observed is not None and (observed.queues is not None or observed.drift)
+    return may_have_queues and (wanted is None or wanted.queues is None)
 
 
 def _sort_changes(changes: Sequence[Change]) -> list[Change]:

@@ -99,9 +99,11 @@ def _parse_bridge(row: Any) -> BridgeRow:
     owner = row_owner(row)
     if owner is None:
         return BridgeRow(name, None)
-    listens = ""  # The target of another program is reported here too, so that it is removed.
+    listens = ""
     controller = ""
-    for first in row.controller[:1]:
+    if row.controller:
+        first = row.controller[0]
+        # A target that another program has set is reported as `listens`, so that the daemon removes it.
         if row_owner(first) is None or first.target.startswith(("ptcp:", "pssl:")):
             listens = first.target
         else:
@@ -112,7 +114,15 @@ def _parse_bridge(row: Any) -> BridgeRow:
     ageing = row.other_config.get(MAC_AGEING, "") if carries_bond(owner, name) else ""
     seconds = int(ageing) if ageing.isdecimal() else 0
     spec = OvsBridgeSpec(
-        owner, row.datapath_type, drift, hwaddr, listens, seconds, parse_sflow(row), controller, dpid
+        owner=owner,
+        datapath_type=row.datapath_type,
+        drift=drift,
+        hwaddr=hwaddr,
+        listens=listens,
+        mac_ageing=seconds,
+        sflow=parse_sflow(row),
+        controller=controller,
+        dpid=dpid,
     )
     return BridgeRow(name, spec)
 
@@ -180,7 +190,19 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     if spec is not None and not spec.type and spec.vif is None:
         down = link_down_status(interfaces)
     requested = optional_value(first.ofport_request) or 0
-    return PortRow(row.name, spec, number, error, names, foreign_qos, vlan, down, heard, bond, requested)
+    return PortRow(
+        name=row.name,
+        spec=spec,
+        ofport=number,
+        error=error,
+        interfaces=names,
+        foreign_qos=foreign_qos,
+        vlan=vlan,
+        down=down,
+        heard=heard,
+        bond=bond,
+        requested=requested,
+    )
 
 
 @dataclass(slots=True)
@@ -220,6 +242,7 @@ class _SnapshotBuilder:
         self.names[port.name] = port.owner
         key = PortKey(bridge.name, port.name)
         if port.spec is not None:
+            # The requested port number is part of the desired state only on a bridge of a user's controller.
             is_numbered = bridge.spec is not None and bridge.spec.controller
             self.state.ports[key] = replace(port.spec, number=port.requested) if is_numbered else port.spec
             if port.foreign_qos is not None:
@@ -250,18 +273,19 @@ class RowReader:
     def __init__(self) -> None:
         self._bridges: dict[UUID, BridgeRow] = {}
         self._ports: dict[UUID, PortRow] = {}
-        self._port_of: dict[UUID, UUID] = {}
-        self._bridge_of: dict[UUID, UUID] = {}
+        self._port_of_interface: dict[UUID, UUID] = {}
+        self._bridge_of_controller: dict[UUID, UUID] = {}
         # This maps the UUID of a QoS or Queue row to the UUIDs of the ports that use it.
-        self._ports_of: defaultdict[UUID, set[UUID]] = defaultdict(set)
+        self._ports_of_qos_row: defaultdict[UUID, set[UUID]] = defaultdict(set)
 
     def forget(self, uuid: UUID) -> None:
         """Invalidate the cached bridges and ports that were parsed from the row with this UUID."""
-        self._bridges.pop(self._bridge_of.pop(uuid, uuid), None)
+        # The UUID may be that of a bridge, or that of its Controller row.
+        self._bridges.pop(self._bridge_of_controller.pop(uuid, uuid), None)
         self._ports.pop(uuid, None)
-        for port_uuid in self._ports_of.pop(uuid, ()):
+        for port_uuid in self._ports_of_qos_row.pop(uuid, ()):
             self._ports.pop(port_uuid, None)
-        port = self._port_of.pop(uuid, None)
+        port = self._port_of_interface.pop(uuid, None)
         if port is not None:
             self._ports.pop(port, None)
 
@@ -273,7 +297,7 @@ class RowReader:
             # Several bridges can share an sFlow row, so a bridge with such a row is always parsed again.
             if bridge is None or row.sflow:
                 bridge = self._bridges[row.uuid] = _parse_bridge(row)
-                self._bridge_of |= {controller.uuid: row.uuid for controller in row.controller}
+                self._bridge_of_controller |= {controller.uuid: row.uuid for controller in row.controller}
             draft.add_bridge(row, bridge)
             for port_row in row.ports:
                 port = self._ports.get(port_row.uuid) or self._parse(port_row)
@@ -296,10 +320,10 @@ class RowReader:
         if not interfaces:
             return None  # Skip the port until its Interface rows have arrived after a reconnect.
         for interface in interfaces:
-            self._port_of[interface.uuid] = row.uuid
+            self._port_of_interface[interface.uuid] = row.uuid
         for qos in row.qos:
             for referenced_row in (qos, *qos.queues.values()):
-                self._ports_of[referenced_row.uuid].add(row.uuid)
+                self._ports_of_qos_row[referenced_row.uuid].add(row.uuid)
         port = self._ports[row.uuid] = _parse_port(row, interfaces)
         return port
 

@@ -27,6 +27,7 @@ class OfportAllocator:
         self._used_numbers: dict[str, set[int]] = {}
 
     def give(self, key: PortKey, owner: Owner) -> int:
+        """Reserve and return a port number. If the hashed number is taken, use the next free one."""
         used = self._used_numbers.get(key.bridge)
         if used is None:
             numbers = (number for port, number in self._ofports.items() if port.bridge == key.bridge)

@@ -47,7 +47,7 @@ class OvsLocator:
         self._settings = settings
         self._found = "ovs_remote" in settings.model_fields_set
         self.host = settings.host
-        """The name of this host in `settings`. Unlike the paths, it must not be looked up again."""
+        """The name of this host in `settings`. It stays the same when the paths are looked up again."""
 
     @property
     def settings(self) -> Settings:

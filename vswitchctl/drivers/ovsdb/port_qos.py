@@ -161,7 +161,7 @@ class QosWriter:
             qos.other_config = qos_config(spec)
         former_queues = dict(qos.queues)
         queues = {
-            queue.number: self._queue(former_queues.pop(queue.number, None), queue)
+            queue.number: self._ensure_queue_row(former_queues.pop(queue.number, None), queue)
             for queue in spec.guaranteed
         }
         if former_queues or len(queues) != len(qos.queues):
@@ -169,7 +169,7 @@ class QosWriter:
         _delete_managed_queues(former_queues.values())
         return qos
 
-    def _queue(self, row: Any, wanted: Guarantee) -> Any:
+    def _ensure_queue_row(self, row: Any, wanted: Guarantee) -> Any:
         if row is None or row_owner(row) is None:
             row = self._transaction.insert(self._tables["Queue"])
             row.external_ids = {}
@@ -182,11 +182,12 @@ class QosWriter:
 
     def sweep(self, bridges: Collection[Any], ports: Collection[Any]) -> None:
         """Delete vswitchctl's unused QoS rows, because OVSDB does not garbage-collect them."""
-        idle = self._marked.keys() - {row_owner(row) for row in bridges}
-        if not idle:
+        # A bridge's shared linux-noop row stays for as long as the bridge exists.
+        candidates = self._marked.keys() - {row_owner(row) for row in bridges}
+        if not candidates:
             return
         used = {qos.uuid for port in ports for qos in port.qos}
-        for owner in idle:
+        for owner in candidates:
             row = self._marked[owner]
             if row.uuid not in used:
                 queues = list(row.queues.values())

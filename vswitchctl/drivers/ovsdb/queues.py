@@ -35,6 +35,7 @@ def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
 
 def _port_queues(port: PortKey, qos: Row, queues: dict[str, Row]) -> Iterator[PortQueue]:
     is_owned = parse_owner(qos["external_ids"].get(OWNER_KEY, "")) is not None
+    # The entry without a queue number describes the QoS row itself.
     if qos["other_config"] or not qos["queues"]:
         yield PortQueue(port, qos["type"], is_owned, None, qos["other_config"])
     for number, uuid in sorted(qos["queues"].items()):

@@ -72,7 +72,8 @@ class SetSflowSourcesCommand(Command):
             if row_owner(row) is None or not self._sources.keys() >= set(row.targets):
                 continue
             sources = [self._sources[target] for target in sorted(row.targets)]
-            agent = list(filter(None, sources))[:1]
+            known_sources = [source for source in sources if source]
+            agent = known_sources[:1]  # An optional column is a list of at most one value.
             external_ids = {**row.external_ids, SOURCES_KEY: ",".join(sources)}
             if (row.agent, row.external_ids) != (agent, external_ids):
                 row.verify("external_ids")

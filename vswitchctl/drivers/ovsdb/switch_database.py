@@ -115,7 +115,7 @@ class SwitchDatabase(Client):
     ) -> None:
         self._locate: Callable[[], str] = remote if callable(remote) else lambda: remote
         self._on_change = on_change
-        self._seen = 0, False
+        self._seen = 0, False  # The values of `seqno` and `in_step` at the last call of `events`.
         self._first_contact_until = time.monotonic() + CONNECT_TIMEOUT
         super().__init__(_Idl(self._locate, on_row, identity, schema), timeout, "Open vSwitch's database")
         self.start()
@@ -164,6 +164,7 @@ class SwitchDatabase(Client):
             transaction.extend(commands)
 
     def refusal(self, txn: Any) -> VswitchctlError:
+        # On a finished transaction, `commit` only returns the status.
         if txn.commit() == txn.TRY_AGAIN:
             return self.unreachable()
         raise TransactionRefused(txn.get_error())

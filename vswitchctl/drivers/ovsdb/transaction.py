@@ -183,6 +183,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             # Free the request's memory before the reply arrives, because both can be large.
             txn._operations = []
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
+        # Only the first call of `commit` sends the transaction. Later calls return its status.
         while txn.commit() == txn.INCOMPLETE:
             busy_before = self._busy_seconds
             seqno = replica.change_seqno

@@ -69,7 +69,7 @@ def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
     return {**other_ids, OWNER_KEY: spec.owner.text, **(vif_ids(spec.vif) if spec.vif is not None else {})}
 
 
-def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
+def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, managed_bridge: Any) -> None:
     """Move a VM port that libvirt created to a bridge that vswitchctl manages.
 
     Raises Conflict if the port has an unexpected MAC address or unexpected VLAN settings.
@@ -83,14 +83,15 @@ def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> N
         )
     for column in ("tag", "trunks", "vlan_mode"):
         row.verify(column)
-    if format_vlan_settings(row) != spec.vif.former.partition(" ")[2]:
+    _, _, former_vlan = spec.vif.former.partition(" ")  # For example, 'br0 tag=5'.
+    if format_vlan_settings(row) != former_vlan:
         raise Conflict(
             f"the VLAN of port '{row.name}' changed while the daemon was taking over the port",
             "wait for the daemon to try again",
         )
-    if bridge is not ours:
+    if bridge is not managed_bridge:
         bridge.delvalue("ports", row)
-        ours.addvalue("ports", row)
+        managed_bridge.addvalue("ports", row)
 
 
 def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
@@ -123,11 +124,11 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
     return former_bridge
 
 
-def _set_vlan(row: Any, words: Mapping[str, str]) -> None:
+def _set_vlan(row: Any, settings: Mapping[str, str]) -> None:
     """Restore a port's saved VLAN settings (tag, trunks and vlan_mode), and ignore invalid values."""
-    tag = words.get("tag", "")
-    trunks = words.get("trunks", "")
-    mode = words.get("vlan_mode", "")
+    tag = settings.get("tag", "")
+    trunks = settings.get("trunks", "")
+    mode = settings.get("vlan_mode", "")
     row.tag = [int(tag)] if tag.isdecimal() else []
     row.trunks = [int(number) for number in trunks.split(",") if number.isdecimal()]
     row.vlan_mode = [mode] if mode in VLAN_MODES else []

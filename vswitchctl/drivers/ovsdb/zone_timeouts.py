@@ -60,7 +60,12 @@ class ZoneTimeouts:
             if self._database is None:
                 identity = Identity(self._pki_dir)
                 self._database = SwitchDatabase(
-                    self._remote, None, lambda _: None, WRITE_TIMEOUT, identity, TIMEOUTS_SCHEMA
+                    self._remote,
+                    on_change=None,
+                    on_row=lambda _: None,
+                    timeout=WRITE_TIMEOUT,
+                    identity=identity,
+                    schema=TIMEOUTS_SCHEMA,
                 )
             try:
                 return _assign(self._database, zones, next_cfg)
@@ -104,7 +109,7 @@ def _assign(database: SwitchDatabase, zones: Mapping[str, Set[int]], next_cfg: i
         reason = refusal.details or refusal.error
         raise ApplyError(f"the database at {database.remote} refused a change: {reason}") from refusal
     except RowNotFound:  # Another program has just deleted a row, so the caller has to try again.
-        return TimeoutResult(False, result.foreign_zones)
+        return TimeoutResult(complete=False, foreign_zones=result.foreign_zones)
     return result
 
 
@@ -120,7 +125,7 @@ def _plan_transactions(
     complete = True
     foreign_zones = frozenset[int]()
     root = root_row(api.tables)
-    kinds = zones.keys() | root.datapaths.keys() if root else ()
+    kinds = (zones.keys() | root.datapaths.keys()) if root else ()
     for kind in kinds:
         datapath = _Datapath(api, kind)
         requested = frozenset(zones.get(kind, ()) if datapath.bridges else ())
@@ -128,10 +133,11 @@ def _plan_transactions(
         wanted = requested - datapath.foreign_zones
         if not wanted or datapath.has_lost_policy():
             transactions.append(list(datapath.clear()))
-            complete &= not wanted
+            if wanted:  # The next call creates the lost policy again.
+                complete = False
         elif datapath.own_zones or root.cur_cfg >= root.next_cfg:
             transactions.append(list(datapath.assign(wanted)))
-        else:
+        else:  # A new policy has to wait until ovs-vswitchd has applied the earlier changes.
             complete = False
     return transactions, TimeoutResult(complete, foreign_zones)
 
@@ -193,8 +199,8 @@ class _Datapath:
         The database does not show the loss. vswitchctl therefore saves a list of bridges with the policy, and
         checks whether all of them are gone.
         """
-        mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
-        return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
+        saved_bridges = self._policy.external_ids.get(MARK, "") if self._policy else ""
+        return bool(self.own_zones) and self.bridges.isdisjoint(saved_bridges.split())
 
     def clear(self) -> Iterator[Command]:
         """Yield the commands that delete vswitchctl's conntrack timeout settings from this datapath."""

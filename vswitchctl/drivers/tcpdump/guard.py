@@ -1,7 +1,7 @@
 """Run a program, pass SIGTERM on to it, and kill it if it does not exit: `guard.py SECONDS PROGRAM...`.
 
-timeout(1) cannot do this job, because that of uutils does not pass the signal on without a time limit. This
-file runs as a script, and imports little so that a capture starts quickly.
+timeout(1) cannot do this job, because its uutils implementation passes the signal on only if it has a time
+limit. This file runs as a script, and imports little so that a capture starts quickly.
 """
 
 import os
@@ -10,6 +10,7 @@ import sys
 
 
 def guard(seconds: float, command: list[str]) -> None:
+    # Defer SIGTERM until the child exists and the handler is installed.
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     child = os.posix_spawn(command[0], command, os.environ, setsigmask=(), setsigdef=[signal.SIGPIPE])
 

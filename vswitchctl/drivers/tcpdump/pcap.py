@@ -16,6 +16,7 @@ _LINKTYPE_ETHERNET: Final = 1
 
 def build_file_header(snaplen: int) -> bytes:
     """Return the header of a pcap file that contains Ethernet frames."""
+    # The format version is 2.4, and the two reserved fields are 0.
     return _FILE_HEADER.pack(_MICROSECOND_MAGIC, 2, 4, 0, 0, snaplen, _LINKTYPE_ETHERNET)
 
 
@@ -46,6 +47,6 @@ class PcapSplitter:
                 break
             records.append(data[start:end])
             start = end
-        self._expected_header = b""
+        self._expected_header = b""  # Only the start of the stream has a file header.
         self._pending = data[start:]
         return records

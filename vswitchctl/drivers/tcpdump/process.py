@@ -66,6 +66,7 @@ def find_device(name: str) -> Device | None:
     """Return the device if it exists and is up. tcpdump cannot open a device that is down."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+            # In struct ifreq, the flags follow the device name, which has 16 bytes.
             reply = fcntl.ioctl(control, _SIOCGIFFLAGS, struct.pack("16s24x", name.encode()))
         (flags,) = struct.unpack_from("H", reply, 16)
         return Device(name, socket.if_nametoindex(name)) if flags & _IFF_UP else None

@@ -71,16 +71,16 @@ def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
             continue
         for network, vlan in trunk.items():
             path = ("nodes", name, "trunk", network)
-            tag = tags.setdefault((lan, network), vlan)
-            tagged_network = networks.setdefault((lan, vlan), network)
-            if tag != vlan:
+            first_vlan = tags.setdefault((lan, network), vlan)
+            first_network = networks.setdefault((lan, vlan), network)
+            if first_vlan != vlan:
                 message = (
                     f"network '{network}' cannot use VLAN {vlan} on LAN '{lan}', because it already uses "
-                    f"VLAN {tag}. A network can have only one VLAN ID on each LAN"
+                    f"VLAN {first_vlan}. A network can have only one VLAN ID on each LAN"
                 )
-                yield Issue(path, message, f"use VLAN {tag}, or specify another LAN")
-            elif tagged_network != network:
-                message = f"VLAN {vlan} on LAN '{lan}' is already used by network '{tagged_network}'"
+                yield Issue(path, message, f"use VLAN {first_vlan}, or specify another LAN")
+            elif first_network != network:
+                message = f"VLAN {vlan} on LAN '{lan}' is already used by network '{first_network}'"
                 yield Issue(path, message, "give each network on the LAN a different VLAN tag")
 
 
@@ -88,6 +88,7 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
     """Warn if two uplinks of a network may form a loop, or if an uplink would carry no traffic."""
     wires = subject.wires
     nodes = subject.topology.nodes
+    # For each network, this maps the uplinks that were already checked to their LANs.
     uplinks_by_network = defaultdict[str, dict[str, str]](dict)
     for name, node in nodes.items():
         if not isinstance(node, Uplink):

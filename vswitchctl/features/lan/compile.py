@@ -46,7 +46,10 @@ def _vlan_responders(
 
 @step(routing_layout, switch_links, host_wiring)
 def _lan_uplinks(topology: Topology, links: LinkIndex, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
-    """Return this host's uplink ports on the physical LANs that are shared between hosts."""
+    """Return this host's uplink ports on the physical LANs that are shared between hosts.
+
+    Each value holds the name of the topology and the two ends of the uplink's link.
+    """
     uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
     if not uplinks:
         return {}

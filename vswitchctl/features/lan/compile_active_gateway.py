@@ -30,11 +30,11 @@ def received_heartbeats(
     wiring: Wiring, numbers: PortNumbers, by_port: Mapping[PortKey, frozenset[int]]
 ) -> ReceivedHeartbeats:
     received = {}
-    for key, marks in by_port.items():
+    for key, sender_ids in by_port.items():
         spec = wiring.ovs.ports.get(key)
         ofport = None if spec is None else numbers.get((key.bridge, Section.NODES.name_of(spec.owner.entity)))
         if ofport is not None:
-            received[key.bridge, ofport] = marks
+            received[key.bridge, ofport] = sender_ids
     return received
 
 
@@ -46,12 +46,14 @@ def _standby_gateways(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers)
 def is_undisputed(contest: Contest, state: UplinkElection, heard: frozenset[int]) -> bool:
     """Check whether an uplink hears peers, and would come first even if the silent ones were ready.
 
-    A pinned uplink must take such a gateway, because its present host yields as soon as it hears the uplink.
+    A pinned uplink normally keeps its roles whatever it hears. It must still take such a gateway, because the
+    gateway's present host yields as soon as it hears the uplink.
     """
-    peers = {peer.mark for peer in contest.order if peer != contest.own}
-    silent = {mark for mark in peers if heard_standing(mark, heard) is None}
-    ranking = rank_candidates(contest, UplinkElection(state.standing, unfit=state.unfit), heard | silent)
-    return silent != peers and ranking[0] == contest.own
+    peer_ids = {peer.mark for peer in contest.order if peer != contest.own}
+    silent_ids = {mark for mark in peer_ids if heard_standing(mark, heard) is None}
+    ranking = rank_candidates(contest, UplinkElection(state.standing, unfit=state.unfit), heard | silent_ids)
+    hears_peers = silent_ids != peer_ids
+    return hears_peers and ranking[0] == contest.own
 
 
 @step(_standby_gateways, received_heartbeats, own_election, compare=True)
@@ -74,5 +76,6 @@ def bridge_gateways(
         return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
 
     return {
-        bridge: tuple(with_role(bridge, *entry) for entry in entries) for bridge, entries in standby.items()
+        bridge: tuple(with_role(bridge, gateway, contest) for gateway, contest in entries)
+        for bridge, entries in standby.items()
     }

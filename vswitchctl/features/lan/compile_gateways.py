@@ -118,14 +118,14 @@ class LanPlan:
         network = place.network
         gateways = routed_subnets(topology.networks[network]).values()
         return LanGateway(
-            Owner(topology.name, Section.NETWORKS.id(network)),
-            self._tags[network],
-            ofport,
-            self._vid(place.uplink, network),
-            mac_number(topology.gateway_mac(network)),
-            mac_number(topology.lan_gateway_mac(network, place.uplink)),
-            tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
-            None if place.contest is None else frozenset(peer.mark for peer in place.contest.earlier),
+            owner=Owner(topology.name, Section.NETWORKS.id(network)),
+            tag=self._tags[network],
+            ofport=ofport,
+            vid=self._vid(place.uplink, network),
+            gateway=mac_number(topology.gateway_mac(network)),
+            mac=mac_number(topology.lan_gateway_mac(network, place.uplink)),
+            addresses=tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
+            before=None if place.contest is None else frozenset(peer.mark for peer in place.contest.earlier),
         )
 
     def _vid(self, uplink: str, network: str) -> int | None:
@@ -134,25 +134,29 @@ class LanPlan:
 
     def watches(self, bridge: str, ofports: PortNumbers, election: Election) -> Iterator[LanWatch]:
         """Yield the port numbers, VLANs and MAC address for the heartbeats of each uplink of a bridge."""
-        for uplink, (uplink_bridge, watched) in self.watched.items():
+        for uplink, (uplink_bridge, port_network) in self.watched.items():
             heartbeat_port = ofports.get((bridge, heartbeat_end(uplink)))
             uplink_port = ofports.get((bridge, uplink))
             if uplink_bridge == bridge and heartbeat_port is not None and uplink_port is not None:
                 networks = sorted(self._heartbeat_networks(uplink, election))
                 vids = tuple(self._vid(uplink, network) for network in networks)
-                mac = mac_number(self._topology.lan_gateway_mac(watched, uplink))
+                mac = mac_number(self._topology.lan_gateway_mac(port_network, uplink))
                 owner = Owner(self._topology.name, Section.NODES.id(uplink))
-                yield LanWatch(owner, self._tags[watched], heartbeat_port, uplink_port, mac, vids)
+                yield LanWatch(owner, self._tags[port_network], heartbeat_port, uplink_port, mac, vids)
 
     def _heartbeat_networks(self, uplink: str, election: Election) -> set[str]:
+        """Return the networks in which an uplink sends its heartbeats.
+
+        Hosts with release 0.9.0 listen only in the network of the heartbeat port, so it is added for them.
+        """
         contests = {place.network: place.contest for place in self._places if place.uplink == uplink}
-        _, watched = self.watched[uplink]
+        _, port_network = self.watched[uplink]
         networks = contests.keys() & election.of(uplink).heartbeat_networks
         if not networks:
             outside = [network for network, contest in contests.items() if contest and contest.translates]
-            networks.add(default_heartbeat_network(outside, watched))
+            networks.add(default_heartbeat_network(outside, port_network))
         if election.has_older_peers:
-            networks.add(watched)
+            networks.add(port_network)
         return networks & contests.keys()
 
 
@@ -186,7 +190,7 @@ def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, s
         _add_heartbeat_ports(builder, uplink, bridge, sender)
 
 
-def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, sender: int) -> None:
+def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, sender_id: int) -> None:
     """Add the pair of patch ports that sends and receives an uplink's failover heartbeats (CFM).
 
     Flows relay the heartbeats to and from the uplink, which works even if the uplink is a bond.
@@ -194,9 +198,11 @@ def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, sende
     if (bridge, uplink) not in builder.ports:
         return
     owner = Owner(builder.topology.name, Section.NODES.id(uplink))
-    first, second = heartbeat_devices(builder.topology.name, uplink, bridge)
-    builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
-    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=sender)
+    cfm_port, relay_port = heartbeat_devices(builder.topology.name, uplink, bridge)
+    builder.add_port(bridge, heartbeat_end(uplink), relay_port, OvsPortSpec(owner, "patch", cfm_port))
+    builder.ovs.ports[PortKey(bridge, cfm_port)] = OvsPortSpec(
+        owner, "patch", relay_port, heartbeat=sender_id
+    )
 
 
 @step(routing_plan)

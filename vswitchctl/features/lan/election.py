@@ -2,6 +2,9 @@
 
 Every host ranks by itself, from the heartbeats that it receives. A host that is not ready changes the ID of
 its heartbeats. Release 0.9.0 takes such a host for dead, and so reaches the same result.
+
+A heartbeat ID is the uplink's fixed `mark`, XORed with its handicaps. The lowest bits of the handicaps hold
+the `Standing`. Each of the following bits stands for outside networks in which the uplink cannot perform NAT.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ _NETWORK_BITS: Final = 24
 """Outside networks that share one of these bits are handed over together."""
 
 _UNFIT: Final = 3
-"""The penalty for lacking a network. Even a host in maintenance does the work better."""
+"""The penalty for lacking a network that NAT needs. It is higher than the penalty for maintenance."""
 
 
 class Candidate(NamedTuple):
@@ -61,8 +64,11 @@ def _standing(handicaps: int) -> Standing:
 
 
 def ids_of(mark: int, heard: Iterable[int]) -> list[int]:
-    """Return the IDs of one uplink. After a change, Open vSwitch lists two (cfm_run in lib/cfm.c)."""
-    return [sender for sender in heard if sender ^ mark < 1 << (_STANDING_BITS + _NETWORK_BITS)]
+    """Select the heartbeat IDs that come from one uplink, which differ from `mark` only in the handicaps.
+
+    Just after an uplink has changed its ID, Open vSwitch lists both IDs (cfm_run in lib/cfm.c).
+    """
+    return [sender for sender in heard if (sender ^ mark) < (1 << (_STANDING_BITS + _NETWORK_BITS))]
 
 
 def heard_standing(mark: int, heard: Collection[int]) -> Standing | None:
@@ -73,7 +79,7 @@ def heard_standing(mark: int, heard: Collection[int]) -> Standing | None:
 def penalty(
     contest: Contest, candidate: Candidate, state: UplinkElection, heard: Collection[int]
 ) -> int | None:
-    """Return how far a candidate has stepped back, or None if it is silent."""
+    """Return a candidate's penalty in the ranking, or None if it is silent. A ready candidate has 0."""
     if candidate == contest.own:
         senders = [heartbeat_id(candidate.mark, state.standing, state.unfit)]
     else:
@@ -103,7 +109,10 @@ def rank_candidates(contest: Contest, state: UplinkElection, heard: Collection[i
         if weight is not None:
             penalties[candidate] = weight
         elif candidate.uplink in state.deaf:
+            # This peer has an old release and hears no heartbeats, so it is active anyway and must come
+            # first.
             penalties[candidate] = -1
+    # The sort is stable, so the failover order decides between equal penalties.
     return sorted(penalties, key=penalties.__getitem__)
 
 

@@ -1,4 +1,8 @@
-"""Keep this host's state in the elections of gateways: its standing, heartbeats and ignored peers."""
+"""Keep this host's state in the elections of gateways: its standing, heartbeats and ignored peers.
+
+A seat is a local uplink that sends heartbeats. Its standing says how willing it is to run gateways. An uplink
+steps back by reporting a worse standing. While it is pinned, it keeps its present roles.
+"""
 
 from __future__ import annotations
 
@@ -37,33 +41,35 @@ FIRST_RELEASE_WITH_STANDINGS: Final = (0, 10, 0)
 
 
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
-    """Return as few networks as reach all live peers, which is one unless a VLAN is missing.
+    """Choose a few networks that together reach all live peers. One is enough unless a VLAN is missing.
 
     The first outside network is preferred, so that the loss of another network cannot disturb NAT.
     """
-    current = set(current) & seat.contests.keys() or {seat.default_network}
+    fallback = (set(current) & seat.contests.keys()) or {seat.default_network}
     peers = {network: set[str]() for network in sorted(seat.contests)}
     for network, peer in reach.reached:
         if network in peers:
             peers[network].add(peer)
     remaining = set[str]().union(*peers.values())
-    preferred = seat.outside or current
+    preferred = seat.outside or fallback
     chosen = set()
     while remaining:
         best = max(peers, key=lambda name: (len(peers[name] & remaining), name in preferred))
         chosen.add(best)
         remaining -= peers[best]
-    return frozenset(chosen or current)
+    return frozenset(chosen or fallback)
 
 
-def apply_reach(seat: Seat, state: UplinkElection, reach: Reach, older: Collection[str]) -> UplinkElection:
-    """Return the state of an uplink after probes. `older` lists the hosts that run release 0.9.0."""
+def apply_reach(
+    seat: Seat, state: UplinkElection, reach: Reach, older_hosts: Collection[str]
+) -> UplinkElection:
+    """Return the state of an uplink after probes. `older_hosts` lists the hosts that run release 0.9.0."""
     # If the next hop is silent too, the fault is probably on this host, so the peers keep their places.
     unreached = {(network, peer) for network, peer in reach.missing if network not in reach.isolated}
     deaf = {
         peer
         for network, peer in reach.missing
-        if network == seat.watched and peer in seat.places and seat.places[peer].host in older
+        if network == seat.watched and peer in seat.places and seat.places[peer].host in older_hosts
     }
     working = state.working | {network for network, _ in reach.reached}
     return replace(
@@ -78,7 +84,11 @@ def apply_reach(seat: Seat, state: UplinkElection, reach: Reach, older: Collecti
 def remember_heartbeats(
     seat: Seat, state: UplinkElection, reach: Reach, heard: Collection[int]
 ) -> frozenset[tuple[str, int]]:
-    """Return the heartbeat IDs that count in the further outside networks, until probes confirm a silence."""
+    """Return the (network, heartbeat ID) pairs for the outside networks other than the default one.
+
+    A peer may fall silent only because the VLAN of its heartbeats has failed. Its last IDs therefore still
+    count in these networks, until probes confirm that the peer is gone.
+    """
     remembered = set[tuple[str, int]]()
     for network in seat.outside - {seat.default_network}:
         earlier = [sender for name, sender in state.remembered if name == network]
@@ -107,6 +117,7 @@ def _interrupted_heartbeats(after: Pass, pass_changes: PassChanges) -> list[Port
     """Return the heartbeat ports whose bridges had no flows before a pass, as after a switch's restart."""
     ports = () if pass_changes.found is None else pass_changes.found.heard
     flows = after.desired.flows
+    # A bridge was empty if the pass had to add all of its flows.
     emptied = {bridge for bridge, delta in pass_changes.flows if len(delta.add) == len(flows.get(bridge, ()))}
     return [port for port in ports if port.bridge in emptied]
 
@@ -143,7 +154,11 @@ class Elector(Worker, Watcher):
             self.wake()
 
     def begins(self) -> None:
-        """Step back before a pass gives a restarted Open vSwitch its flows, but none of its connections."""
+        """Update the elections before a pass if a bridge has lost its session.
+
+        A restarted Open vSwitch has lost its connections, so this host must step back before the pass
+        installs the flows again.
+        """
         if not all(map(self._is_connected, self._connected_bridges)):
             with self._lock, suppress(Unreachable):
                 self._elect_all(self._loop.snapshot())
@@ -167,15 +182,19 @@ class Elector(Worker, Watcher):
         for seat in list_seats(intent, self._loop.host):
             seats.setdefault(seat.uplink.topology, []).append(seat)
         now = time.monotonic()
-        bridges = {seat.uplink.port.bridge for own in seats.values() for seat in own}
+        bridges = {seat.uplink.port.bridge for topology_seats in seats.values() for seat in topology_seats}
         connected = frozenset(filter(self._is_connected, bridges))
+        # Take the entries one by one, because the thread of the reconcile loop may append more meanwhile.
         self._interrupted = {self._interruptions.popleft() for _ in range(len(self._interruptions))}
         if self._interrupted:
             self.wake()  # The probation begins with the next update.
-        elections = {name: self._elect(intent[name], own, snapshot, now) for name, own in seats.items()}
+        elections = {
+            name: self._elect(intent[name], topology_seats, snapshot, now)
+            for name, topology_seats in seats.items()
+        }
         self._is_first_update = False
         self._connected_bridges = connected
-        keys = {seat.key for own in seats.values() for seat in own}
+        keys = {seat.key for topology_seats in seats.values() for seat in topology_seats}
         self._timers = {key: timers for key, timers in self._timers.items() if key in keys}
         self._upgrades = {name: hold for name, hold in self._upgrades.items() if name in seats}
         self._loop.submit(ELECTIONS, elections)
@@ -219,7 +238,10 @@ class Elector(Worker, Watcher):
         *,
         is_mixed: bool,
     ) -> UplinkElection:
-        """Return the state with the standing and the handicaps that follow from missing VLANs."""
+        """Return the state with the standing and the handicaps that follow from missing VLANs.
+
+        `is_mixed` is true if some other hosts run release 0.9.0.
+        """
         timers = self._timers[seat.key]
         reach = snapshot.fact(REACH).get(seat.key, Reach())
         lacking = lacking_inside_networks(stored.topology, seat, reach)
@@ -228,10 +250,11 @@ class Elector(Worker, Watcher):
             # Release 0.9.0 takes every gateway from a host that steps back, although it may lack the same
             # VLAN. An uplink therefore steps back only for an outside network that has worked before.
             lacking &= state.unfit
-            faulty = seat.outside if lacking or faulty & state.working else set()
+            faulty = seat.outside if (lacking or (faulty & state.working)) else set()
         is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
         for network in lacking:
-            # A VLAN that all hosts have lost must move nothing. The changed standing makes the peers probe.
+            # If all hosts have lost the VLAN, moving the gateway would not help. The active host therefore
+            # keeps it until a peer has stayed ready for a while. The changed standing makes the peers probe.
             is_kept = network in state.active and self._loop.host not in stored.maintenance
             has_successor = _has_ready_peer(seat, network, state, seat.heard(snapshot))
             if not is_kept or (has_successor and not is_comparing):
@@ -253,6 +276,7 @@ class Elector(Worker, Watcher):
         in_maintenance = self._loop.host in stored.maintenance
         if timers.is_returning(now, is_away=in_maintenance or is_down):
             state = replace(state, standing=Standing.MAINTENANCE if in_maintenance else Standing.RETURNING)
+        # The standings after CUT_OFF are RETURNING and MAINTENANCE, and a higher one is worse.
         is_leaving = state.standing > max(before.standing, Standing.CUT_OFF)
         is_pinned = timers.is_pinned(
             now,
@@ -271,12 +295,15 @@ class Elector(Worker, Watcher):
         return self._loop.at(bridge).openflow.connected(bridge)
 
     def _older_hosts(self, stored: Stored) -> set[str]:
+        """Return the other hosts whose release has no standings, or all if the database is unreachable."""
         others = set(stored.topology.hosts) - {self._loop.host}
         try:
             registered = self._context.peers.registered()
         except Unreachable:
             return others
-        known = others & registered.keys()
+        registered_others = others & registered.keys()
         return {
-            host for host in known if parse_version(registered[host].version) < FIRST_RELEASE_WITH_STANDINGS
+            host
+            for host in registered_others
+            if parse_version(registered[host].version) < FIRST_RELEASE_WITH_STANDINGS
         }

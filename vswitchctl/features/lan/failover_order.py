@@ -55,7 +55,8 @@ def lan_gateways(topology: Topology, links: LinkIndex) -> LanGateways:
 
 def mark(topology: str, uplink: str) -> int:
     """Return the ID that identifies the heartbeats of an uplink."""
-    return _stable_hash(topology, uplink) >> 2 or 1
+    # The ID has 62 bits, and is never 0.
+    return (_stable_hash(topology, uplink) >> 2) or 1
 
 
 def heartbeat_devices(topology: str, uplink: str, bridge: str) -> tuple[str, str]:
@@ -82,12 +83,18 @@ def _failover_order(
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
-    heartbeat_network = min(counts, key=lambda name: (-counts[name], name), default=None)
+    heartbeat_network = _most_common(counts) if counts else None
     candidates = [
         uplink for uplink in all_uplinks if heartbeat_network and watched.get(uplink) == heartbeat_network
-    ][:MAX_GATEWAY_HOSTS]
-    candidates = candidates or all_uplinks[:1]
+    ]
+    # Without heartbeats there is no failover, so a single uplink serves the gateway.
+    candidates = candidates[:MAX_GATEWAY_HOSTS] or all_uplinks[:1]
     return tuple(sorted(candidates, key=lambda uplink: _stable_hash(topology.name, network, uplink)))
+
+
+def _most_common(counts: Mapping[str, int]) -> str:
+    """Return the name with the highest count. Among equal counts, return the alphabetically first name."""
+    return min(counts, key=lambda name: (-counts[name], name))
 
 
 def _stable_hash(*words: str) -> int:
@@ -113,7 +120,7 @@ def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[
             counts = Counter(
                 {network: len(unassigned & uplinks.keys()) for network, uplinks in routed.items()}
             )
-            network = min(counts, key=lambda name: (-counts[name], name))
+            network = _most_common(counts)
             heartbeat_networks |= dict.fromkeys(unassigned & routed[network].keys(), network)
             unassigned -= routed[network].keys()
     return heartbeat_networks

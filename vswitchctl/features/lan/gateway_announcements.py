@@ -66,11 +66,13 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
         for gateway in self._active - previous:
             is_wanted = partial(self._is_active, gateway)
             refresh_interval = REFRESH_INTERVAL if gateway.macs else None
+            # The IP addresses and the MAC addresses of NAT have different schedules, so announce them
+            # separately.
             yield Announcement([gateway._replace(macs=())], REPEAT_INTERVALS, is_wanted, refresh_interval)
             if gateway.macs:
                 delay = DOUBT_DELAY if gateway.is_in_doubt else 0.0
-                macs = gateway._replace(addresses=())
-                yield Announcement([macs], REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
+                macs_only = gateway._replace(addresses=())
+                yield Announcement([macs_only], REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
         return _build_frames

@@ -76,9 +76,13 @@ def _find_gateways(
             for uplink in order:
                 if uplink in watched and uplink in used_uplinks(network):
                     candidates.append(Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink)))
-        own = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
-        if own is not None:
+        local_candidate = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
+        if local_candidate is not None:
             lans = links.lans[network]
-            peers = (peer for peer in candidates if peer != own and lans[peer.uplink] == lans[own.uplink])
-            gateway = gateway._replace(own=own, peers=tuple(peers))
+            peers = (
+                peer
+                for peer in candidates
+                if peer != local_candidate and lans[peer.uplink] == lans[local_candidate.uplink]
+            )
+            gateway = gateway._replace(own=local_candidate, peers=tuple(peers))
         yield gateway

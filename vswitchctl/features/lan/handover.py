@@ -44,11 +44,17 @@ def remaining_gateways(loop: LoopHandle) -> list[RemainingGateway]:
     }
     remaining = []
     if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
-        return [RemainingGateway(*key, True, "the state of its switch is unknown") for key in sorted(seats)]
-    for key in sorted(active):
-        remaining.append(RemainingGateway(*key, *_outlook(seats.get(key), key[1], snapshot)))
-    for key in sorted(snapshot.fact(UNCOPIED_NETWORKS) - active):
-        remaining.append(RemainingGateway(*key, True, "its NAT connections are being copied"))
+        return [
+            RemainingGateway(topology, network, is_moving=True, reason="the state of its switch is unknown")
+            for topology, network in sorted(seats)
+        ]
+    for topology, network in sorted(active):
+        is_moving, reason = _outlook(seats.get((topology, network)), network, snapshot)
+        remaining.append(RemainingGateway(topology, network, is_moving, reason))
+    for topology, network in sorted(snapshot.fact(UNCOPIED_NETWORKS) - active):
+        remaining.append(
+            RemainingGateway(topology, network, is_moving=True, reason="its NAT connections are being copied")
+        )
     return remaining
 
 
@@ -82,8 +88,9 @@ def wait_for_handover(loop: LoopHandle, timeout: float) -> list[RemainingGateway
 def is_back_in_service(loop: LoopHandle) -> bool:
     """Return whether this host has ended its probation after a return. Raises Unreachable.
 
-    Waiting does not bring a missing VLAN back, and a host without the VLAN gets no gateway.
+    A host that lacks a VLAN counts as back in service, because waiting would not bring the VLAN back.
     """
     snapshot = loop.snapshot()
     seats = list_seats(loop.read_intent(), loop.host)
-    return all(seat.state(snapshot).standing < Standing.RETURNING for seat in seats if seat.contests)
+    in_service = (Standing.READY, Standing.CUT_OFF)
+    return all(seat.state(snapshot).standing in in_service for seat in seats if seat.contests)

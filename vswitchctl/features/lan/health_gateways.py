@@ -51,7 +51,7 @@ class GatewayObserver:
             self._missing = frozenset()
         gateways = list(self._gateways(snapshot))
         seats = seats_by_network(snapshot.intent, snapshot.host)
-        progress = self._wait_for_heartbeats(gateways, seats)
+        loop_snapshot = self._wait_for_heartbeats(gateways, seats)
         for topology, gateway in gateways:
             disconnected = [name for name in gateway.bridges if not self._has_session(name)]
             seat = seats.get((topology.name, gateway.network))
@@ -60,7 +60,7 @@ class GatewayObserver:
             elif seat is None:
                 yield _view(topology, gateway)(health=Health.OK)
             else:
-                yield _judge_seat(topology, _with_seat(gateway, seat), seat, progress)
+                yield _judge_seat(topology, _with_seat(gateway, seat), seat, loop_snapshot)
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
@@ -81,27 +81,29 @@ class GatewayObserver:
         Do not wait for hosts that are already known to be unreachable.
         """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
-        progress = self._loop.snapshot()
+        loop_snapshot = self._loop.snapshot()
         while True:
             missing = frozenset[Candidate]()
             for topology, gateway in gateways:
                 seat = seats.get((topology.name, gateway.network))
                 if seat is not None:
-                    missing = missing.union(_silent_peers(_with_seat(gateway, seat), seat.heard(progress)))
+                    missing = missing.union(
+                        _silent_peers(_with_seat(gateway, seat), seat.heard(loop_snapshot))
+                    )
             seconds = deadline - time.monotonic()
             if missing <= self._missing or seconds <= 0 or self._loop.stopping:
                 self._missing = missing
-                return progress
-            progress = self._loop.wait(progress, seconds)
+                return loop_snapshot
+            loop_snapshot = self._loop.wait(loop_snapshot, seconds)
 
 
 def _with_seat(gateway: Gateway, seat: Seat) -> Gateway:
     """Return the gateway with the uplinks that are in use, which differ after an uplink has failed."""
     contest = seat.contests[gateway.network]
-    own = contest.own
-    if own == gateway.own:
+    local = contest.own
+    if local == gateway.own:
         return gateway
-    return gateway._replace(own=own, peers=tuple(peer for peer in contest.order if peer != own))
+    return gateway._replace(own=local, peers=tuple(peer for peer in contest.order if peer != local))
 
 
 def _silent_peers(gateway: Gateway, heard: Collection[int]) -> list[Candidate]:
@@ -128,29 +130,32 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     """Return the health of a gateway that can fail over. Its bridges must have OpenFlow sessions."""
     network = gateway.network
     contest = seat.contests[network]
-    own = contest.own
+    local = contest.own
     state = seat.state(snapshot)
     reach = snapshot.fact(REACH).get(seat.key, Reach())
     heard = seat.heard(snapshot)
     is_active = seat.is_active(network, snapshot)
     view = partial(_view(topology, gateway), health=Health.DOWN)
     lacks_vlan = network in reach.isolated and network in reach.lost
-    has_other_uplink = any(peer.host == own.host for peer in gateway.peers)
+    has_other_uplink = any(peer.host == local.host for peer in gateway.peers)
     if (seat.is_unplugged(snapshot) or lacks_vlan) and not has_other_uplink:
         return view(
-            reason=f"host {own.host} cannot run gateway {gateway.address}, because its uplink does not reach "
-            f"network {network}",
-            remedy=f"Check the cable of host {own.host}, and the VLANs of its port on the physical switch.",
+            reason=f"host {local.host} cannot run gateway {gateway.address}, because its uplink does not "
+            f"reach network {network}",
+            remedy=f"Check the cable of host {local.host}, and the VLANs of its port on the physical switch.",
             cause=f"heartbeats:{topology.name}",
-            explained_by=(*uplink_causes(topology, own.host, own.uplink), vlan_cause(topology.name, network)),
+            explained_by=(
+                *uplink_causes(topology, local.host, local.uplink),
+                vlan_cause(topology.name, network),
+            ),
         )
     for peer in _silent_peers(gateway, heard):
         is_alive = peer.uplink in reach.unheard and (network, peer.uplink) in reach.reached
         if is_active and contest.translates and is_alive and peer in contest.earlier:
             return view(
-                reason=f"hosts {peer.host} and {own.host} both perform NAT in network {network}, which "
-                f"breaks connections: host {own.host} receives no heartbeats from host {peer.host}, although "
-                "the LAN connects them",
+                reason=f"hosts {peer.host} and {local.host} both perform NAT in network {network}, which "
+                f"breaks connections: host {local.host} receives no heartbeats from host {peer.host}, "
+                "although the LAN connects them",
                 remedy=_FORWARD_HEARTBEATS,
                 cause=f"heartbeats:{topology.name}",
             )
@@ -158,7 +163,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     if network in state.unfit and lost:
         return view(
             health=Health.DEGRADED,
-            reason=f"gateway {gateway.address} of network {network} has lost redundancy: host {own.host} "
+            reason=f"gateway {gateway.address} of network {network} has lost redundancy: host {local.host} "
             "lacks a VLAN that the NAT router needs",
             remedy=f"Allow the VLANs of these networks on the physical switches: {', '.join(lost)}.",
             cause=f"heartbeats:{topology.name}",
@@ -172,40 +177,41 @@ def judge_gateway(
 ) -> HealthView:
     """Return the health of a gateway, which is degraded if one of its other hosts cannot run it."""
     view = _view(topology, gateway)
-    own = gateway.own
-    if own is None or not gateway.peers:
+    local = gateway.own
+    if local is None or not gateway.peers:
         return view(health=Health.OK)
     silent = _silent_peers(gateway, heard)
     unreached = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.unreached]
     stopped = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.stopped]
+    # Report only the most serious kind of fault.
     lost = silent or unreached or stopped
     if not lost:
         reason = (
-            f"host {own.host} is the active gateway host of network {gateway.network}"
+            f"host {local.host} is the active gateway host of network {gateway.network}"
             if is_active
-            else f"host {own.host} is a standby host of network {gateway.network}"
+            else f"host {local.host} is a standby host of network {gateway.network}"
         )
         return view(health=Health.OK, reason=reason)
     hosts = sorted({peer.host for peer in lost})
     names = f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
     if silent:
-        sender = "its other uplink" if hosts == [own.host] else names
+        sender = "its other uplink" if hosts == [local.host] else names
         role = "the active gateway host" if is_active else "a standby host"
-        symptom = f"host {own.host}, {role}, receives no heartbeats from {sender}"
-        ends = ", ".join(sorted({own.host, *hosts}))
+        symptom = f"host {local.host}, {role}, receives no heartbeats from {sender}"
+        ends = ", ".join(sorted({local.host, *hosts}))
         remedy = f"Check the connection to the LAN on {ends}. {_FORWARD_HEARTBEATS}"
     elif unreached:
-        symptom = f"host {own.host} does not reach {names} in this network"
+        symptom = f"host {local.host} does not reach {names} in this network"
         remedy = "Allow the network's VLAN on the physical switches."
     else:
         role = "the active gateway host" if is_active else "standby host"
         symptom = (
-            f"{role} {own.host} gets no reply from the daemon on {names}, so the gateway cannot fail over "
+            f"{role} {local.host} gets no reply from the daemon on {names}, so the gateway cannot fail over "
             f"to {names}"
         )
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
     # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
-    suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
+    suspects = [*lost, local] if len(silent) == len(gateway.peers) else lost
     networks = sorted({gateway.network, *state.heartbeat_networks})
     causes: list[str] = []
     for suspect in suspects:

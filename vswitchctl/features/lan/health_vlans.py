@@ -59,20 +59,20 @@ def _select_paths(topology: Topology, failed: FailedLinks, layout: Layout, host:
         for (bridge, lan), name in links.members(network).items():
             if not links.is_down(bridge, name) and not is_switch(layout.uplinks[name].place):
                 lans[network, lan].append(layout.uplinks[name])
-    count = max(1, min(MAX_PEERS, MAX_PATHS // max(1, len(lans))))
+    paths_per_vlan = MAX_PATHS // max(1, len(lans))
+    peers_per_vlan = max(1, min(MAX_PEERS, paths_per_vlan))
     orders = find_failover_orders(topology)
     paths = []
     for (network, _), uplinks in lans.items():
         remote_uplinks = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
         # Every standby host must notice if the preferred gateway host loses the VLAN.
         preferred = {candidate.host for candidate in orders.get(network, ())[:1]}
-        # Go on with the hosts whose names follow this host's name, and then wrap around.
-        peer_hosts = sorted(remote_uplinks, key=lambda name: (name not in preferred, name < host, name))[
-            :count
-        ]
-        for own in uplinks:
-            if own.place == host:
-                paths += [VlanPath(network, own, remote_uplinks[name]) for name in peer_hosts]
+        # The preferred host comes first. Then come the names after this host's name, and then the rest.
+        ordered_hosts = sorted(remote_uplinks, key=lambda name: (name not in preferred, name < host, name))
+        peer_hosts = ordered_hosts[:peers_per_vlan]
+        for local in uplinks:
+            if local.place == host:
+                paths += [VlanPath(network, local, remote_uplinks[name]) for name in peer_hosts]
     return paths
 
 
@@ -174,10 +174,13 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
     for network_paths in by_network.values():
         silent = [path for path in network_paths if results.get(path.key) is False]
         works = any(results.get(path.key) for path in network_paths)
-        alive = sum(path.peer.host in reached for path in silent)
-        is_own_port = not works and (alive > 1 or len(silent) >= MAX_PEERS)
+        live_peers_without_vlan = sum(path.peer.host in reached for path in silent)
+        # If the VLAN reaches nobody although several peers were tried, suspect this host's switch port.
+        is_own_port = not works and (live_peers_without_vlan > 1 or len(silent) >= MAX_PEERS)
         for path in silent:
-            yield _missing_vlan(path, works, is_own_port, path.peer.host in cut_off)
+            yield _missing_vlan(
+                path, reaches_others=works, is_own_port=is_own_port, is_cut_off=path.peer.host in cut_off
+            )
         if not silent:
             path = network_paths[0]
             reason = (
@@ -209,8 +212,8 @@ def _describe_switch_port(uplink: UplinkPlace) -> str:
 
 def _other_causes(path: VlanPath) -> tuple[str, ...]:
     peer = path.peer
-    own = path.uplink
-    return host_cause(peer.host), switch_cause(peer.host), peer.cause, switch_cause(own.host), own.cause
+    local = path.uplink
+    return host_cause(peer.host), switch_cause(peer.host), peer.cause, switch_cause(local.host), local.cause
 
 
 def _trunk_cause(path: VlanPath) -> str:
@@ -231,23 +234,23 @@ def _dead_trunk(path: VlanPath) -> HealthView:
 
 
 def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cut_off: bool) -> HealthView:
-    own = path.uplink
+    local = path.uplink
     peer = path.peer
     reason = (
-        f"the physical LAN does not carry {_describe_vlan(path)} between hosts {own.host} and {peer.host}"
+        f"the physical LAN does not carry {_describe_vlan(path)} between hosts {local.host} and {peer.host}"
     )
     if is_own_port:
         reason = (
             f"the physical LAN does not carry the traffic of {_describe_vlan(path)} "
-            f"between host {own.host} and the "
+            f"between host {local.host} and the "
             "other hosts"
         )
-        ports = _describe_switch_port(own)
+        ports = _describe_switch_port(local)
     else:
         ports = (
             _describe_switch_port(peer)
             if reaches_others
-            else f"{_describe_switch_port(peer)}, on {_describe_switch_port(own)}"
+            else f"{_describe_switch_port(peer)}, on {_describe_switch_port(local)}"
         )
     lost_peer = "" if is_own_port else peer.host
     return _vlan_view(path)(
@@ -258,8 +261,10 @@ def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cu
             f"Create the VLAN on the physical switches. Allow the VLAN on {ports} and on the links between "
             "the switches."
         ),
-        ports=(own.port.name,),
-        cause=vlan_cause(own.topology, path.network),
+        ports=(local.port.name,),
+        cause=vlan_cause(local.topology, path.network),
         explained_by=(*_other_causes(path), *([_trunk_cause(path)] if is_cut_off else [])),
-        blocks=(Blockage(bridge=own.port.bridge, port=own.port.name, network=path.network, peer=lost_peer),),
+        blocks=(
+            Blockage(bridge=local.port.bridge, port=local.port.name, network=path.network, peer=lost_peer),
+        ),
     )

@@ -42,12 +42,13 @@ def gateway_interruptions(change: HostChange) -> Iterator[InterruptionView]:
             continue
         successor = _predict_host(after, new_name, seats.get((before.name, network)), network, snapshot)
         entity = Section.NETWORKS.id(new_name)
-        own = [gateway for gateway in gateways if Section.NETWORKS.has(gateway.owner.entity)]
-        if own and successor not in ("", host):
+        # The other entries are the floating IPs of routers. An empty successor means that none is known.
+        network_gateways = [gateway for gateway in gateways if Section.NETWORKS.has(gateway.owner.entity)]
+        if network_gateways and successor not in ("", host):
             yield InterruptionView(
                 kind=InterruptionKind.GATEWAY_MOVES,
                 entity=entity,
-                addresses=_addresses(own),
+                addresses=_addresses(network_gateways),
                 hosts=(host, successor),
                 message=f"moves the gateway of network {new_name} from host {host} to host {successor}",
             )

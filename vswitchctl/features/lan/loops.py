@@ -17,7 +17,7 @@ from vswitchctl.features.port_security.duplicate_macs import findings as duplica
 from vswitchctl.model.document.derived_macs import probe_mac
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
@@ -88,8 +88,8 @@ def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[LanLo
 
 
 def _uplink_network_of(view: MacView, intent: Intent) -> UplinkNetwork | None:
-    topology: Topology | None = None if view.topology not in intent else intent[view.topology].topology
-    if topology is None or not isinstance(topology.nodes.get(view.port), Uplink) or view.ofport is None:
+    stored = intent.get(view.topology)
+    if stored is None or not isinstance(stored.topology.nodes.get(view.port), Uplink) or view.ofport is None:
         return None
     return UplinkNetwork(view.topology, view.network, view.bridge, view.port, view.ofport)
 

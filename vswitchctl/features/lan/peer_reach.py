@@ -81,7 +81,7 @@ class PeerProber(Worker, Watcher):
         last_pass = snapshot.last_pass
         if last_pass.ovs is None or last_pass.stale:
             return None
-        known = snapshot.fact(REACH)
+        last_results = snapshot.fact(REACH)
         results = {}
         inputs: dict[SeatKey, object] = {}
         for seat in list_seats(self._loop.read_intent(), self._loop.host):
@@ -90,7 +90,7 @@ class PeerProber(Worker, Watcher):
             key = seat.key
             inputs[key] = seat, seat.heard(snapshot), snapshot.fact(SILENT_VLANS)
             if inputs[key] == self._inputs.get(key) and time.monotonic() < self._retry_at[key]:
-                results[key] = known[key]
+                results[key] = last_results[key]
                 continue
             reach = self._probe(seat, snapshot)
             is_complete = reach.reached == _list_paths(seat).keys() and not reach.unheard
@@ -108,22 +108,30 @@ class PeerProber(Worker, Watcher):
         reached = {path for path, has_replied in replies.items() if has_replied}
         # Ask everyone again, because a peer that starts or fails meanwhile would seem to lack some networks.
         repeated = replies if len(reached) == len(paths) else self._ask(paths, snapshot)
-        alive = {peer for _, peer in reached} & {peer for (_, peer), works in repeated.items() if works}
+        peers_in_first_round = {peer for _, peer in reached}
+        peers_in_second_round = {peer for (_, peer), has_replied in repeated.items() if has_replied}
+        alive = peers_in_first_round & peers_in_second_round
         reached |= {path for path, has_replied in repeated.items() if has_replied}
         failed = (replies.keys() & repeated.keys()) - reached
-        suspects = {network for network, _ in failed} - {network for network, _ in reached}
-        isolated = self._without_next_hop(seat, suspects & seat.outside, snapshot)
+        lost_networks = {network for network, _ in failed} - {network for network, _ in reached}
+        isolated = self._without_next_hop(seat, lost_networks & seat.outside, snapshot)
+        # The probes take time, so also count the heartbeats that have arrived meanwhile.
         heard = seat.heard(snapshot) | seat.heard(self._loop.snapshot())
         peers = {peer for network in seat.contests for peer in seat.peers(network)}
         silent = {peer.uplink for peer in peers if heard_standing(peer.mark, heard) is None}
         missing = {(network, peer) for network, peer in failed if peer in alive}
         gone = silent - {peer for _, peer in missing}
         return Reach(
-            frozenset(reached), frozenset(missing), isolated, frozenset(alive & silent), frozenset(gone)
+            reached=frozenset(reached),
+            missing=frozenset(missing),
+            isolated=isolated,
+            unheard=frozenset(alive & silent),
+            gone=frozenset(gone),
         )
 
     def _ask(self, paths: Mapping[Path, VlanPath], snapshot: Snapshot) -> dict[Path, bool]:
         ovs = snapshot.last_pass.ovs
+        # Many paths need several rounds for each attempt, so allow time for the additional rounds.
         timeout = PROBE_TIMEOUT + MIN_ATTEMPTS * ROUND_INTERVAL * (len(paths) // MAX_PROBES_PER_ROUND)
         replies = probe_paths(
             self._loop.openflow, {} if ovs is None else ovs.ofports, paths.values(), timeout

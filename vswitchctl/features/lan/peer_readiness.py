@@ -85,8 +85,8 @@ def peer_state(health: Future[Reply] | None, parts: Future[Reply]) -> PeerState:
     """Derive a host's readiness for VLAN probes from its API replies. No reply means not ready."""
     try:
         if health is not None:
-            health.result(0).content.close()
-        views = map(PartView.model_validate_json, parts.result(0).lines())
+            health.result(timeout=0).content.close()  # It only matters whether the route exists.
+        views = map(PartView.model_validate_json, parts.result(timeout=0).lines())
         return PeerState(parts={view.topology: view for view in views})
     except NotFound:  # A release without the /health API route does not support VLAN probes.
         return PeerState(is_older=True)

@@ -75,9 +75,10 @@ def _hosts_with_lan_and_tunnels(topology: Topology) -> frozenset[str]:
     places = placement(topology)
     tunnelled = set[str]()
     for a, b, _ in links.trunks:
-        ends = [places.get(end, "") for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
-        if len(ends) == 1 or ends[0] != ends[1]:
-            tunnelled.update(ends)
+        end_hosts = [places.get(end, "") for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
+        # A link is a tunnel if it leads to an overlay or connects two hosts.
+        if len(end_hosts) == 1 or end_hosts[0] != end_hosts[1]:
+            tunnelled.update(end_hosts)
     affected_hosts = set[str]()
     for network, lans in links.lans.items():
         hosts_by_lan = defaultdict[str, set[str]](set)

@@ -23,7 +23,7 @@ LOG = logging.getLogger(__name__)
 
 
 class RoleChanges(Watcher):
-    """Works in the thread of the reconcile loop, so that it misses no short change."""
+    """Records each change of role. It runs in the reconcile loop's thread, so it misses no short change."""
 
     def __init__(self, loop: LoopHandle, record: Callable[[NewEvent], object]) -> None:
         self._loop = loop
@@ -69,7 +69,11 @@ class RoleChanges(Watcher):
                     f"this host is {change} the active gateway host of network '{network}', because {reason}"
                 )
                 LOG.info("%s", message, extra=about(owner))
-                self._record(NewEvent(kind, message, *owner, {"bridge": bridge, "reason": reason}))
+                self._record(
+                    NewEvent(
+                        kind, message, owner.topology, owner.entity, {"bridge": bridge, "reason": reason}
+                    )
+                )
             self._active = active
 
 

@@ -59,7 +59,7 @@ class ElectionFile:
 
 
 def restore_elections(state_dir: Path) -> SubmittedFacts:
-    """Return the saved elections. After a boot, the host has no gateways and must prove itself first."""
+    """Return the saved elections. After a boot, the host has no gateways and starts on probation."""
     path = state_dir / FILE_NAME
     try:
         saved = _Saved.model_validate_json(path.read_bytes())

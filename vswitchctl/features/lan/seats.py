@@ -48,10 +48,12 @@ class Seat(NamedTuple):
     @property
     def heartbeat_port(self) -> PortKey:
         bridge = self.uplink.port.bridge
-        return PortKey(bridge, heartbeat_devices(*self.key, bridge)[0])
+        cfm_port, _ = heartbeat_devices(self.uplink.topology, self.uplink.name, bridge)
+        return PortKey(bridge, cfm_port)
 
     @property
     def outside(self) -> set[str]:
+        """Return the networks of this uplink that are the outside network of a NAT router."""
         return {network for network, contest in self.contests.items() if contest.translates}
 
     @property
@@ -65,6 +67,7 @@ class Seat(NamedTuple):
         return snapshot.fact(ELECTIONS).get(self.uplink.topology, Election()).of(self.uplink.name)
 
     def heard(self, snapshot: Snapshot) -> frozenset[int]:
+        """Return the IDs of the heartbeats that the uplink receives."""
         ovs = snapshot.last_pass.ovs
         return frozenset() if ovs is None else ovs.heard.get(self.heartbeat_port, frozenset())
 
@@ -104,8 +107,8 @@ def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -
     outside = outside_networks(topology)
     candidates = {name: Candidate(places[name].host, name, mark(topology.name, name)) for name in watched}
     seats = []
-    for name, own in candidates.items():
-        if own.host != host:
+    for name, candidate in candidates.items():
+        if candidate.host != host:
             continue
         contests = {}
         for network, order in orders.items():
@@ -115,6 +118,6 @@ def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -
                 rivals = tuple(
                     candidates[peer] for peer in order if peer in used and lans[peer] == lans[name]
                 )
-                contests[network] = Contest(network, rivals, own, network in outside)
+                contests[network] = Contest(network, rivals, candidate, network in outside)
         seats.append(Seat(places[name], contests, places, watched[name]))
     return tuple(seats)

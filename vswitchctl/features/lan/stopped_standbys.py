@@ -56,14 +56,15 @@ class StoppedStandbys(Worker, Watcher):
             heard = seat.heard(snapshot)
             pairs = set()
             for network, contest in seat.contests.items():
-                # The silent daemon may belong to the active host, which a host that has stepped back must
-                # not displace.
+                # Skip the check on a standby host that has stepped back. The silent daemon may belong to the
+                # active host, and this host must not displace it.
                 if penalty(contest, contest.own, state, heard) and not seat.is_active(network, snapshot):
                     continue
-                known = self._active.get((seat.key, network))
-                found = list(find_stopped_standbys(contest, state, heard, answers, known))
-                pairs |= {(network, peer.uplink) for peer in found}
-                active[seat.key, network] = rank_candidates(contest, state, heard)[len(found)]
+                last_active = self._active.get((seat.key, network))
+                stopped_peers = list(find_stopped_standbys(contest, state, heard, answers, last_active))
+                pairs |= {(network, peer.uplink) for peer in stopped_peers}
+                # The stopped peers are at the top of the ranking, so the next candidate is the active one.
+                active[seat.key, network] = rank_candidates(contest, state, heard)[len(stopped_peers)]
             if pairs:
                 stopped[seat.key] = frozenset(pairs)
         self._active = active

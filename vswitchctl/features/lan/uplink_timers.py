@@ -23,7 +23,10 @@ COMPARE_TIME: Final = scaled(4.0)
 
 
 class Hold:
-    """Stays on while a condition holds, and for some seconds afterwards."""
+    """A timer that stays on while a condition holds, and for some seconds afterwards.
+
+    `until` is the time at which it turns off, and is infinite while the condition holds.
+    """
 
     def __init__(self, seconds: float, *, is_on: bool) -> None:
         self._seconds = seconds
@@ -41,7 +44,9 @@ class UplinkTimers:
     """The timers of one uplink. They continue from `state`, which an earlier daemon may have saved."""
 
     def __init__(self, state: UplinkElection) -> None:
-        self._returning = Hold(PROBATION_TIME, is_on=state.standing >= Standing.RETURNING)
+        self._returning = Hold(
+            PROBATION_TIME, is_on=state.standing in (Standing.RETURNING, Standing.MAINTENANCE)
+        )
         self._unfit = {network: Hold(PROBATION_TIME, is_on=True) for network in state.unfit}
         self._comparing = Hold(COMPARE_TIME, is_on=True)
         self._listening = Hold(LISTEN_TIME, is_on=state.is_pinned)
@@ -49,9 +54,11 @@ class UplinkTimers:
         self._leaving = Hold(HANDOVER_TIME, is_on=state.is_pinned)
 
     def is_returning(self, now: float, *, is_away: bool) -> bool:
+        """Return whether the uplink is away, or has been back for less than `PROBATION_TIME`."""
         return self._returning.update(is_away, now)
 
     def is_comparing(self, now: float, *, lacks_network: bool) -> bool:
+        """Return False once the uplink has lacked a network for `COMPARE_TIME`."""
         return self._comparing.update(not lacks_network, now)
 
     def unfit(self, now: float, faulty: Collection[str]) -> frozenset[str]:
@@ -64,6 +71,11 @@ class UplinkTimers:
     def is_pinned(
         self, now: float, *, cannot_listen: bool, awaits_peers: bool, steps_back: bool, is_active: bool
     ) -> bool:
+        """Update the timers, and return whether the uplink must keep its present roles.
+
+        Every uplink is pinned until it has listened to the heartbeats. An active uplink also stays pinned
+        during a handover. A standby uplink stays pinned for a limited time while it awaits silent peers.
+        """
         if steps_back:
             self._leaving.update(True, now)
         is_listening = self._listening.update(cannot_listen, now)

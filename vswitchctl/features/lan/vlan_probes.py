@@ -66,6 +66,7 @@ def probe_paths(
     unanswered paths are omitted, because the fault may be local.
     """
     tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
+    # This maps the token of each self-test to the tokens of the probes that were sent with it.
     local_probes: dict[bytes, list[bytes]] = {}
     received = set[bytes]()
     changed = threading.Condition()
@@ -90,6 +91,7 @@ def probe_paths(
                 openflow.send_frames(bridge, [*requests, local_probe(local_token)])
             with changed:
                 changed.wait_for(lambda: received.issuperset(tokens), ROUND_INTERVAL)
+            # Queue the unanswered probes of this batch again, behind those that are still waiting.
             waiting = deque(token for token in (*waiting, *batch) if token not in received)
     attempts = Counter[bytes]()
     for local_token, sent in local_probes.items():

@@ -112,8 +112,8 @@ class _Comparison:
                 subject = _Subject(
                     "assertion", f"{kind} {(new_item or old_item).ends_text}", "topology", path
                 )
-                in_name = () if old_item and new_item else ("from", "to")
-                changes += self._object_changes(subject, old_item, new_item, in_name)
+                keys_shown_in_name = () if old_item and new_item else ("from", "to")
+                changes += self._object_changes(subject, old_item, new_item, keys_shown_in_name)
         return sorted(changes, key=lambda change: change.action == "add")
 
     def _entity_changes(self, section: str, name: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
@@ -165,7 +165,8 @@ class _Comparison:
     def _floating_ips(
         self, router: _Subject, old: Mapping[str, str], new: Mapping[str, str]
     ) -> Iterator[DeclaredChange]:
-        numbers = {address: number for side in (old, new) for number, address in enumerate(side, 1)}
+        # An address gets its position in the new version, or in the old one if it is removed.
+        numbers = {address: number for version in (old, new) for number, address in enumerate(version, 1)}
         for address, number in numbers.items():
             old_target = old.get(address)
             new_target = new.get(address)
@@ -201,9 +202,9 @@ class _Comparison:
                 yield from self._object_changes(subject, old_rule, new_rule)
                 continue
             position = str(number) if old_index != new_index else f"{number}, but other rules move past it"
-            fields = list(field_changes(old_rule, new_rule)) or [
-                FieldChange(key="position", old=str(old_index + 1), new=position)
-            ]
+            fields = list(field_changes(old_rule, new_rule))
+            if not fields:  # The rule has only moved.
+                fields = [FieldChange(key="position", old=str(old_index + 1), new=position)]
             unchanged = format_fields(new_rule, {field.key.partition(".")[0] for field in fields})
             context = ", ".join(f"{key}: {text}" for key, text in unchanged.items())
             yield self._change(subject, old_rule, new_rule, fields, context)

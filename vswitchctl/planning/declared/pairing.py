@@ -88,7 +88,8 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
             else:
                 yield old_index, None
         for index in new_indexes:
-            yield moved.get(index, edited.get(index)), index
+            former_index = moved[index] if index in moved else edited.get(index)
+            yield former_index, index
 
 
 def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tuple[range, range]:

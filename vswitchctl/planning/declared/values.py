@@ -83,6 +83,7 @@ def _format_object(model: BaseModel) -> str:
     """Format a model object as YAML, using the topology file's short form if the object has one."""
     if isinstance(model, Peer) and (model.cidr or not model.named):
         return model.cidr or "any"
+    # A value that is the same in both directions is written only once.
     if isinstance(model, BothWays) and model.way(True) == model.way(False):
         return format_value(model.way(True))
     keys = format_fields(model)

@@ -19,18 +19,19 @@ def declared_plan(old: Stored | None, new: Stored | None) -> DeclaredPlan:
 
     `old` is None if the topology is being created. `new` is None if the topology is being deleted.
     """
-    return _compare(old, new, impact=False)[0]
+    declared, _ = _compare(old, new, impact=False)
+    return declared
 
 
 def with_declared_plan(view: PlanView, old: Stored | None, new: Stored) -> PlanView:
     """Add the comparison to the plan of a host, with the details of the traffic if it has an impact."""
     declared, summary = _compare(old, new, impact=view.impact is not None)
-    opened = default_deny_warnings(old.declared, new.declared) if old and declared.changes else ()
+    deny_warnings = default_deny_warnings(old.declared, new.declared) if old and declared.changes else ()
     return view.model_copy(
         update={
             "declared": declared,
             "impact": view.impact and with_traffic(view.impact, summary, old, new),
-            "warning_details": (*opened, *view.warning_details),
+            "warning_details": (*deny_warnings, *view.warning_details),
         }
     )
 

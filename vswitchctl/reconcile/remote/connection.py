@@ -49,7 +49,7 @@ class SwitchConnections:
         self,
         place: str,
         switch: RemoteSwitch,
-        of: BridgesByTopology,
+        bridges_by_topology: BridgesByTopology,
         intents: IntentStore,
         apps: Sequence[App],
         directory: Path,
@@ -69,12 +69,14 @@ class SwitchConnections:
         if switch.ovsdb:
             self._openflow = create_driver()
             self._ovsdb = OvsdbDriver(
-                switch.ovsdb, on_change=self._mark, topologies=of.keys(), pki_dir=directory
+                switch.ovsdb, on_change=self._mark, topologies=bridges_by_topology.keys(), pki_dir=directory
             )
             ovs = self._ovsdb
         else:
             self._openflow = create_driver(on_ports=self._mark)
-            self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridge_specs(switch, of))
+            self._ports = NamedPorts(
+                self._openflow, tuple(switch.sessions), _bridge_specs(switch, bridges_by_topology)
+            )
             ovs = self._ports
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
@@ -86,7 +88,7 @@ class SwitchConnections:
             state,
             self._openflow,
             query_timeout=QUERY_TIMEOUT,
-            holders_dir=holders_dir and holders_dir / quote(place, safe=""),
+            holders_dir=None if holders_dir is None else holders_dir / quote(place, safe=""),
         )
 
     def reach(self, switch: RemoteSwitch) -> None:
@@ -115,10 +117,10 @@ class SwitchConnections:
             loop.mark(bridge)
 
 
-def _bridge_specs(switch: RemoteSwitch, of: BridgesByTopology) -> dict[str, OvsBridgeSpec]:
+def _bridge_specs(switch: RemoteSwitch, bridges_by_topology: BridgesByTopology) -> dict[str, OvsBridgeSpec]:
     """Return the desired configuration of each bridge that a topology declares on a remote switch."""
     owners = {}
-    for bridges in of.values():
+    for bridges in bridges_by_topology.values():
         for owner in bridges:
             owners[Section.NODES.name_of(owner.entity)] = owner
     return {

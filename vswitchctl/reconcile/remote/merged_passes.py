@@ -21,18 +21,18 @@ def _union(mappings: Iterable[Mapping[K, V]]) -> dict[K, V]:
     return merged
 
 
-def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
+def merge_outcomes(local: Outcome | None, remote: Outcome) -> Outcome:
     """Combine a topology's status on this host with its status on a remote switch."""
-    if here is None:
-        return there
+    if local is None:
+        return remote
     return Outcome(
-        max(here.generation, there.generation),
-        verified=here.verified and there.verified,
-        failures={**there.failures, **here.failures},
-        pending={**there.pending, **here.pending},
-        gone=here.gone and there.gone,
-        remarks={**there.remarks, **here.remarks},
-        joined_nics=there.joined_nics if here.gone else here.joined_nics,
+        max(local.generation, remote.generation),
+        verified=local.verified and remote.verified,
+        failures={**remote.failures, **local.failures},
+        pending={**remote.pending, **local.pending},
+        gone=local.gone and remote.gone,
+        remarks={**remote.remarks, **local.remarks},
+        joined_nics=remote.joined_nics if local.gone else local.joined_nics,
     )
 
 
@@ -47,22 +47,22 @@ def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> P
     return replace(last, desired=desired, ovs=None if last.ovs is None else _select_bridges(last.ovs, owned))
 
 
-def _select_bridges(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
+def _select_bridges(remote: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
     """Return the observed state of Open vSwitch, restricted to `bridges` and their ports."""
     owned = OvsState(
-        {name: spec for name, spec in there.owned.bridges.items() if name in bridges},
-        {key: spec for key, spec in there.owned.ports.items() if key.bridge in bridges},
+        {name: spec for name, spec in remote.owned.bridges.items() if name in bridges},
+        {key: spec for key, spec in remote.owned.ports.items() if key.bridge in bridges},
     )
-    ofports = {key: number for key, number in there.ofports.items() if key.bridge in bridges}
-    down = {key: worked for key, worked in there.down.items() if key.bridge in bridges}
-    return replace(there, owned=owned, ofports=ofports, down=down)
+    ofports = {key: number for key, number in remote.ofports.items() if key.bridge in bridges}
+    down = {key: worked for key, worked in remote.down.items() if key.bridge in bridges}
+    return replace(remote, owned=owned, ofports=ofports, down=down)
 
 
-def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
+def merge_desired(local: DesiredState, passes: Sequence[Pass]) -> DesiredState:
     """Merge the desired state of the host with the desired states of its remote switches."""
-    states = [here, *(remote_pass.desired for remote_pass in passes)]
+    states = [local, *(remote_pass.desired for remote_pass in passes)]
     return replace(
-        here,
+        local,
         ovs=OvsState(
             _union(state.ovs.bridges for state in states),
             _union(state.ovs.ports for state in states),
@@ -76,18 +76,18 @@ def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
         tunnels=_union(state.tunnels for state in states),
         lan_uplinks=_union(state.lan_uplinks for state in states),
         next_hop_probes=tuple(probe for state in states for probe in state.next_hop_probes),
-        answered=here.answered.union(*(state.answered for state in states)),
+        answered=local.answered.union(*(state.answered for state in states)),
     )
 
 
-def merge_observed_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
+def merge_observed_ovs(local: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
     """Add the bridges and ports of the remote switches to the host's observed Open vSwitch state.
 
     All other fields, such as the supported datapath types, still describe only the host.
     """
-    states = [here, *(remote_pass.ovs for remote_pass in passes if remote_pass.ovs is not None)]
+    states = [local, *(remote_pass.ovs for remote_pass in passes if remote_pass.ovs is not None)]
     return replace(
-        here,
+        local,
         owned=OvsState(
             _union(state.owned.bridges for state in states),
             _union(state.owned.ports for state in states),

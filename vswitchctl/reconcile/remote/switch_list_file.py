@@ -72,9 +72,9 @@ class KnownSwitches:
         self._write(partial(write_private, self._path, json.dumps(content).encode()))
 
 
-def _parse_bridge_owners(of: Mapping[str, list[str]]) -> BridgesByTopology:
+def _parse_bridge_owners(texts_by_topology: Mapping[str, list[str]]) -> BridgesByTopology:
     bridges = {}
-    for name, texts in of.items():
+    for name, texts in texts_by_topology.items():
         owners = [parse_owner(text) for text in texts]
         bridges[name] = frozenset(owner for owner in owners if owner is not None)
     return bridges

@@ -184,7 +184,7 @@ class RemoteSwitches(Watcher):
         self._remotes: dict[str, _Remote] = {}
         self._lock = threading.Lock()
         self._pass_changes: list[PassChanges] = []
-        self._known: dict[str, tuple[Stored, Mapping[str, RemoteSwitch]]] = {}
+        self._switches_by_topology: dict[str, tuple[Stored, Mapping[str, RemoteSwitch]]] = {}
         self._closing = threading.Event()
 
     # The host's reconcile loop calls the following methods.
@@ -208,8 +208,8 @@ class RemoteSwitches(Watcher):
             self._update_topologies(place, self._remotes[place], {})
             if not self._remotes[place].of:
                 threading.Thread(target=self._remotes.pop(place).end, name=f"close-{place}").start()
-        for remote in self._each():
-            if remote.thread.ident is None:
+        for remote in self._all_remotes():
+            if remote.thread.ident is None:  # The thread has not been started yet.
                 remote.thread.start()
 
     def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
@@ -247,7 +247,7 @@ class RemoteSwitches(Watcher):
             desired=merge_desired(done.desired, passes),
             ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
             foreign_flows={
-                bridge: count for one in (done, *passes) for bridge, count in one.foreign_flows.items()
+                bridge: count for result in (done, *passes) for bridge, count in result.foreign_flows.items()
             },
             changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
         )
@@ -255,23 +255,23 @@ class RemoteSwitches(Watcher):
     def close(self) -> None:
         """Stop the reconcile loops of all remote switches, without removing their configuration."""
         self._closing.set()
-        for remote in self._each():
+        for remote in self._all_remotes():
             remote.loop.stop()
-        for remote in self._each():
+        for remote in self._all_remotes():
             remote.end()
 
     # Any thread may call the following methods.
 
     def at(self, bridge: str) -> Loop | None:
         """Return the reconcile loop that manages a remote bridge, or None if the bridge is not remote."""
-        for remote in self._each():
+        for remote in self._all_remotes():
             if bridge in remote.switch.sessions:
                 return remote.loop
         return None
 
     def loops(self) -> list[Loop]:
         """Return the reconcile loops of all remote switches."""
-        return [remote.loop for remote in self._each()]
+        return [remote.loop for remote in self._all_remotes()]
 
     @contextmanager
     def reached(self, place: str, switch: RemoteSwitch) -> Iterator[Loop]:
@@ -289,7 +289,7 @@ class RemoteSwitches(Watcher):
         finally:
             threading.Thread(target=connections.close, name=f"close-{place}", daemon=True).start()
 
-    def _each(self) -> list[_Remote]:
+    def _all_remotes(self) -> list[_Remote]:
         return list(self._remotes.values())
 
     def _managed_switches(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
@@ -297,9 +297,11 @@ class RemoteSwitches(Watcher):
 
         If several topologies use one switch, their lists of bridges are merged.
         """
-        self._known = {name: (stored, self._switches_of(name, stored)) for name, stored in intent.items()}
+        self._switches_by_topology = {
+            name: (stored, self._switches_of(name, stored)) for name, stored in intent.items()
+        }
         managed: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
-        for name, (stored, switches) in self._known.items():
+        for name, (stored, switches) in self._switches_by_topology.items():
             for place, switch in switches.items():
                 if switch.manager == self._host:
                     before, parts = managed.get(place, (switch, {}))
@@ -309,23 +311,23 @@ class RemoteSwitches(Watcher):
 
     def _switches_of(self, name: str, stored: Stored) -> Mapping[str, RemoteSwitch]:
         """Return the remote switches of a topology, from the cache if its nodes and hosts are unchanged."""
-        if name in self._known:
-            previous, switches = self._known[name]
+        if name in self._switches_by_topology:
+            previous, switches = self._switches_by_topology[name]
             if same(_switch_inputs(previous.topology), _switch_inputs(stored.topology)):
                 return switches
         return remote_switches(stored.topology)
 
-    def _add_switch(self, place: str, switch: RemoteSwitch, of: BridgesByTopology) -> _Remote:
+    def _add_switch(self, place: str, switch: RemoteSwitch, bridges: BridgesByTopology) -> _Remote:
         """Connect to a remote switch, and create its reconcile thread without starting the thread.
 
         `follow()` starts the thread once it knows which topologies use the switch.
         """
-        connections = self._connect(place, switch, of)
+        connections = self._connect(place, switch, bridges)
         connections.loop.watch(self)
         run = partial(self._run, place, connections.loop)
         name = f"reconcile-{place}"
         thread = threading.Thread(target=run, name=name, daemon=True)
-        remote = _Remote(connections, switch, thread, of, since=dict.fromkeys(of, 0))
+        remote = _Remote(connections, switch, thread, bridges, since=dict.fromkeys(bridges, 0))
         self._remotes[place] = remote
         return remote
 
