@@ -60,7 +60,7 @@ def downloading_host(server, connect):
         with host._connection.lock:
             replica.cond_change = freeze_before_request
             writer.write(lans("l", "web"), {})
-        until(lambda: replica.half, "the host has requested the rows")
+        until(lambda: replica.awaits_rows, "the host has requested the rows")
 
     yield SimpleNamespace(client=host, stall=stall)
     server.thaw()

@@ -51,7 +51,7 @@ from vswitchctl.api.routes import (
     verify,
     vms,
 )
-from vswitchctl.api.routes.events import Bells
+from vswitchctl.api.routes.events import SharedSubscription
 from vswitchctl.api.routes.metrics import ApiMetrics, CountRequests
 from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService
@@ -141,7 +141,7 @@ def create_app(
     app.state.peers = peers or Alone()
     app.state.waiting = CapacityLimiter(MAX_WAITING_THREADS)
     app.state.tokens = tokens
-    app.state.bells = Bells()
+    app.state.event_subscription = SharedSubscription()
     app.state.metrics = ApiMetrics(host)
     # A request passes through the middleware from the last line to the first.
     app.add_middleware(Relay, peers=app.state.peers)

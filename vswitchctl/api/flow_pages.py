@@ -16,7 +16,7 @@ from typing import NamedTuple
 from fastapi import Request
 
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled
-from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, strange
+from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, invalid_cursor_error
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.state.hosts import PeerRequest
@@ -193,4 +193,4 @@ def place_of(cursor: str, sort: FlowSort | None) -> Cursor:
     try:
         return Cursor(host, (bridge, table, priority, bytes.fromhex(match)) if bridge else None)
     except ValueError:
-        raise strange() from None
+        raise invalid_cursor_error() from None

@@ -152,38 +152,46 @@ def _wrap_list_handler(
 ) -> Callable[..., Any]:
     """Add query parameters for pagination and filtering to a route handler.
 
-    A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread. In the nested
-    functions, `given` holds the handler's arguments and the `list_*` arguments of `_list_parameters`.
+    A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread. FastAPI reads
+    the wrapper's signature, which has the handler's parameters and the `list_*` parameters of
+    `_list_parameters`. In the nested functions, `values` holds the values of both kinds.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
+    # A handler that takes the tenant restricts its own result. The wrapper does that for the other
+    # synchronous handlers, and the other asynchronous ones are closed to tenants.
     needs_tenant_filter = not is_async and not _takes_tenant(signature)
-    topology_in_path = re.match(r"/topologies/\{(\w+)\}", path)
+    topology_in_path = re.match(r"/topologies/\{(?P<parameter>\w+)\}", path)
     if "topology" in filters and topology_in_path:
         filters.remove("topology")
 
-    def answer(
-        given: Mapping[str, Any], others: Elsewhere[Any], read_local: Callable[[], Sequence[View]]
+    def merge_and_reply(
+        values: Mapping[str, Any], remote_lists: Elsewhere[Any], read_local: Callable[[], Sequence[View]]
     ) -> Response:
         active_filters = {
-            name: given[f"list_{name}"] for name in filters if given[f"list_{name}"] is not None
+            name: values[f"list_{name}"] for name in filters if values[f"list_{name}"] is not None
         }
-        views, missing = others.with_own(read_local)
+        views, unreachable_hosts = remote_lists.with_own(read_local)
         response = _build_list_reply(
-            given["list_request"], given["list_scope"], given["list_page"], active_filters, view, views
+            request=values["list_request"],
+            tenant=values["list_scope"],
+            page=values["list_page"],
+            filters=active_filters,
+            view=view,
+            views=views,
         )
-        response.headers.update(unreachable(missing, given["list_request"]))
+        response.headers.update(unreachable(unreachable_hosts, values["list_request"]))
         return response
 
-    def handler_arguments(given: Mapping[str, Any]) -> dict[str, Any]:
-        return {name: given[name] for name in signature.parameters}
+    def handler_arguments(values: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: values[name] for name in signature.parameters}
 
-    def list_visible_views(given: Mapping[str, Any]) -> Sequence[View]:
-        tenant: TenantScope | None = given["list_scope"]
+    def list_visible_views(values: Mapping[str, Any]) -> Sequence[View]:
+        tenant: TenantScope | None = values["list_scope"]
         if tenant is None or not needs_tenant_filter:
-            return endpoint(**handler_arguments(given))  # type: ignore[no-any-return]
-        topology = None if topology_in_path is None else given[topology_in_path[1]]
-        arguments = tenant.arguments(handler_arguments(given), topology)
+            return endpoint(**handler_arguments(values))  # type: ignore[no-any-return]
+        topology = None if topology_in_path is None else values[topology_in_path["parameter"]]
+        arguments = tenant.arguments(handler_arguments(values), topology)
         try:
             return tenant.views(endpoint(**arguments))
         except NotFound as error:
@@ -191,21 +199,24 @@ def _wrap_list_handler(
             raise NotFound(error.message) from error
 
     @functools.wraps(endpoint)
-    def sync_handler(**given: Any) -> Response:
-        return answer(given, Elsewhere(given["list_request"], view), lambda: list_visible_views(given))
+    def sync_handler(**values: Any) -> Response:
+        remote_lists = Elsewhere(values["list_request"], view)
+        return merge_and_reply(values, remote_lists, lambda: list_visible_views(values))
 
     @functools.wraps(endpoint)
-    async def async_handler(**given: Any) -> Response:
-        request: Request = given["list_request"]
-        others = await in_thread(request.app.state.waiting, lambda: Elsewhere(request, view))
-        read_local = await _capture_result(endpoint(**handler_arguments(given)))
-        return await in_thread(request.app.state.waiting, lambda: answer(given, others, read_local))
+    async def async_handler(**values: Any) -> Response:
+        request: Request = values["list_request"]
+        remote_lists = await in_thread(request.app.state.waiting, lambda: Elsewhere(request, view))
+        read_local = await _capture_result(endpoint(**handler_arguments(values)))
+        return await in_thread(
+            request.app.state.waiting, lambda: merge_and_reply(values, remote_lists, read_local)
+        )
 
     wrapped: Any = async_handler if is_async else sync_handler
     setattr(wrapped, FOR_TENANTS, needs_tenant_filter or _takes_tenant(signature))
     wrapped.__signature__ = signature.replace(
         parameters=[
-            *(p.replace(kind=p.KEYWORD_ONLY) for p in signature.parameters.values()),
+            *(parameter.replace(kind=parameter.KEYWORD_ONLY) for parameter in signature.parameters.values()),
             *_list_parameters(filters),
         ],
         return_annotation=Response,
@@ -358,15 +369,15 @@ def decoded(cursor: str, types: Sequence[type]) -> list[Any]:
         # Restore the base64 padding, which `encoded` removes.
         values = json.loads(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)))
     except (binascii.Error, ValueError, RecursionError):
-        raise strange() from None
+        raise invalid_cursor_error() from None
     if not isinstance(values, list) or len(values) != len(types):
-        raise strange()
+        raise invalid_cursor_error()
     if not all(isinstance(value, kind) for value, kind in zip(values, types, strict=True)):
-        raise strange()
+        raise invalid_cursor_error()
     return values
 
 
-def strange() -> UserError:
+def invalid_cursor_error() -> UserError:
     return UserError(
         "the cursor is not valid for this list", "copy the cursor from the Link header of the previous page"
     )

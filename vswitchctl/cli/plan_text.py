@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vswitchctl.cli.traffic_summary import group_by_destination, summary_text
 from vswitchctl.text.plurals import counted
@@ -68,23 +68,25 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
 
 def change_text(change: DeclaredChange) -> str:
     """Format one planned change as a line of plain text, without shortening long values."""
-    return f"{MARKS[change.action][0]} {_title(change)}{_details(change, True)}"
+    mark, _ = MARKS[change.action]
+    return f"{mark} {_title(change)}{_details(change, verbose=True)}"
 
 
 def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bool = False) -> Iterator[Line]:
     """Yield a heading and a line for each interruption of traffic."""
     if interruptions:
         yield [("Interruptions:", "bold")]
-    new_macs = [entry for entry in interruptions if entry.kind == "mac-changes"]
-    joins_macs = len(new_macs) > 1 and not verbose
-    listed = [entry for entry in interruptions if entry.kind != "mac-changes" or not joins_macs]
+    mac_changes = [entry for entry in interruptions if entry.kind == "mac-changes"]
+    # Several changes of MAC addresses are summarized in one line at the end.
+    summarizes_macs = len(mac_changes) > 1 and not verbose
+    listed = [entry for entry in interruptions if entry.kind != "mac-changes" or not summarizes_macs]
     shown = listed if verbose else listed[:MAX_LINES]
     for entry in shown:
         yield [(f"  {entry.message}", "yellow" if entry.kind == "unknown" else "red")]
     if len(shown) < len(listed):
         yield [(f"  {_describe_omitted(listed[len(shown) :])}; --verbose lists all", "red")]
-    if joins_macs:
-        addresses = {address for entry in new_macs for address in entry.addresses}
+    if summarizes_macs:
+        addresses = {address for entry in mac_changes for address in entry.addresses}
         yield [
             (f"  changes and announces the MAC address of {len(addresses)} IP addresses on the LAN", "red")
         ]
@@ -137,27 +139,48 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
         yield [(text, "yellow")]
 
 
+class _TrafficSection(NamedTuple):
+    """Changes of traffic that are printed together. They are summarized if there are more than `limit`."""
+
+    label: str
+    style: str
+    limit: int
+    changes: list[TrafficChange]
+
+
+def _is_opening(change: TrafficChange) -> bool:
+    """Check whether a change newly allows traffic that comes from outside the topology's networks."""
+    if not change.gained:
+        return False
+    source_network = change.networks[0]
+    return source_network == "outside"
+
+
 def _changed_traffic_lines(changes: Sequence[TrafficChange], *, verbose: bool) -> Iterator[Line]:
     """Yield the lines of short sections, and summarize long ones. No opening to the outside is left out."""
-    gains = [change for change in changes if change.gained]
-    openings = [change for change in gains if change.networks[0] == "outside"]
+    openings = [change for change in changes if _is_opening(change)]
+    open_to_all = [change for change in openings if change.source == "outside"]
+    open_to_some = [change for change in openings if change.source != "outside"]
+    losses = [change for change in changes if not change.gained]
+    other_gains = [change for change in changes if change.gained and not _is_opening(change)]
     sections = (
-        ("gained", "bold yellow", MAX_LINES, [change for change in openings if change.source == "outside"]),
-        ("gained", "bold yellow", FEW_LINES, [change for change in openings if change.source != "outside"]),
-        ("lost", "red", FEW_LINES, [change for change in changes if not change.gained]),
-        ("gained", "green", FEW_LINES, [change for change in gains if change.networks[0] != "outside"]),
+        _TrafficSection("gained", "bold yellow", limit=MAX_LINES, changes=open_to_all),
+        _TrafficSection("gained", "bold yellow", limit=FEW_LINES, changes=open_to_some),
+        _TrafficSection("lost", "red", limit=FEW_LINES, changes=losses),
+        _TrafficSection("gained", "green", limit=FEW_LINES, changes=other_gains),
     )
     is_shortened = False
-    for word, style, limit, selected in sections:
+    for label, style, limit, selected in sections:
         groups = [[change] for change in selected]
         if not verbose and len(selected) > limit:
             groups = group_by_destination(selected)
         texts = [_group_text(group) for group in groups]
-        if not verbose and len(texts) > FEW_LINES + 1 and selected[0] not in openings:
+        # The note on omitted lines takes a line itself, so it must replace at least two.
+        if not verbose and len(texts) > FEW_LINES + 1 and not _is_opening(selected[0]):
             texts[FEW_LINES:] = [f"traffic to {counted(len(texts) - FEW_LINES, 'more destination')}"]
         is_shortened |= len(texts) < len(selected)
         for text in texts:
-            yield [(f"  {word:6} ", style), (text, "")]
+            yield [(f"  {label:6} ", style), (text, "")]
     if is_shortened:
         yield [
             (f"  This is a summary of {len(changes)} lines; --impact gives details, and {_VERBOSE_HINT}.", "")
@@ -233,7 +256,7 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
 
 
 def pairs_text(change: ChangedPairs) -> str:
-    """Name the two sides of a changed traffic, and its path. Older daemons send only some of the fields."""
+    """Name the source, the destination and the path of a change. Older daemons omit some fields."""
     source = _with_addresses(change.source, getattr(change, "source_addresses", ""))
     to = _with_addresses(change.to, getattr(change, "to_addresses", ""))
     parts = [f"{source} → {to}"]

@@ -118,7 +118,7 @@ class IntentClient:
         if self.connected:
             return False
         idl = self._connection.idl
-        awaits_requested_rows = idl.half and idl.is_connected()
+        awaits_requested_rows = idl.awaits_rows and idl.is_connected()
         return not awaits_requested_rows
 
     @property

@@ -83,7 +83,7 @@ class IntentIdl(ReplicaIdl):
     rows of each new topology from the server.
 
     - `announced` is false if a topology has changed since the last call of `on_change`.
-    - `half` is true while requested rows are missing. The replica must not be used during that time.
+    - `awaits_rows` is true while requested rows are missing. The replica must not be used during that time.
     - `touched` maps each changed row's UUID to its changed columns. An added or deleted row maps to None.
     - `member_changes` counts the changes to the rows of table Member.
     - `rewritten` is true if a row was added and then changed since the last `take_touched()`.
@@ -107,7 +107,7 @@ class IntentIdl(ReplicaIdl):
         self.tokens_touched = False
         self.arrivals_touched = False
         self.member_changes = 0
-        self.half = False
+        self.awaits_rows = False
         self._cluster_ids: frozenset[Any] = frozenset()
         self._was_loaded = False
         self._scope = Scope(self, only) if only else None
@@ -159,8 +159,8 @@ class IntentIdl(ReplicaIdl):
         changed = super().run()
         self._follow_cluster()
         if self.state == idl.Idl.IDL_S_MONITORING:
-            self.half = self._scope is not None and self._scope.follow()
-            self._was_loaded |= not self.half
+            self.awaits_rows = self._scope is not None and self._scope.follow()
+            self._was_loaded |= not self.awaits_rows
         else:
             self.unsaved.note_all()  # After a reconnect, the server can replace all rows without events.
         if self.restored and self._was_loaded:
@@ -246,7 +246,7 @@ class IntentIdl(ReplicaIdl):
 
     @property
     def in_step(self) -> bool:
-        return super().in_step and not self.half
+        return super().in_step and not self.awaits_rows
 
 
 class IntentConnection(Client):

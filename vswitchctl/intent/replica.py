@@ -283,7 +283,7 @@ class Replica:
         The update is skipped while the server is still sending the rows of a topology. Otherwise, the daemon
         would see an incomplete topology and tear down the parts that have not arrived yet.
         """
-        if self._idl.half:
+        if self._idl.awaits_rows:
             return self._entries
         if self._idl.unread:
             self._intent = None

@@ -42,7 +42,7 @@ from vswitchctl.topology.object_reuse import is_equal_in_order
 
 def to_stored(root: Part) -> Stored:
     """Decode a topology from its rows. Raises InvalidTopology if another client wrote invalid rows."""
-    tags = root.work_out("tags", _tags, root.parts[NETWORKS])
+    tags = root.compute_cached("tags", _tags, root.parts[NETWORKS])
     return Stored(
         topology=_decode(root),
         generation=root.columns["generation"],
@@ -50,10 +50,10 @@ def to_stored(root: Part) -> Stored:
         sources=sources_of(root),
         zones=zones_of(root),
         meters=meters_of(root),
-        vnis=root.work_out("vnis", _vnis, root.parts[NETWORKS]),
+        vnis=root.compute_cached("vnis", _vnis, root.parts[NETWORKS]),
         home=root.columns["home"],
-        places=root.work_out("places", _rule_numbers_by_acl, root.parts[ACLS]),
-        tenant_ids=root.work_out("tenant IDs", _tenant_ids, root.parts[TENANTS]),
+        places=root.compute_cached("places", _rule_numbers_by_acl, root.parts[ACLS]),
+        tenant_ids=root.compute_cached("tenant IDs", _tenant_ids, root.parts[TENANTS]),
     )
 
 
@@ -118,7 +118,7 @@ def _build_model(part: Part) -> Any:
             raise InvalidTopology((_describe_error(part, details),)) from error
     for attribute, columns in held_attributes(table).items():
         children = (part.parts[held.column] for held in columns)
-        value[attribute] = part.work_out(attribute, partial(_decode_children, columns), *children)
+        value[attribute] = part.compute_cached(attribute, partial(_decode_children, columns), *children)
     if table is NETWORK:
         unpack_group_settings(value)
     if table is TOPOLOGY:
@@ -206,9 +206,9 @@ def sources_of(root: Part) -> Mapping[str, str]:
     text = valid_shifts_text(root.columns)
     if not text:
         return stored
-    shifts = root.work_out("line shifts", LineShifts.decode, text)
+    shifts = root.compute_cached("line shifts", LineShifts.decode, text)
     layers = (
-        root.work_out(f"shifted sources {index}", ShiftedSources, sources, shifts)
+        root.compute_cached(f"shifted sources {index}", ShiftedSources, sources, shifts)
         for index, sources in enumerate(stored.maps)
     )
     return ChainMap(*layers)  # type: ignore[arg-type]  # The result is read-only.
@@ -218,7 +218,7 @@ def row_sources(root: Part) -> ChainMap[str, str]:
     """Return the 'file:line' that each row contains, without the corrections of `line_shifts.py`."""
     root_source = {"topology": root.columns["source"]} if root.columns.get("source") else {}
     child_sources = (
-        root.work_out(f"sources of {held.column}", _section_sources, root.parts[held.column])
+        root.compute_cached(f"sources of {held.column}", _section_sources, root.parts[held.column])
         for held in root.table.holds
     )
     return ChainMap(root_source, *child_sources)
@@ -249,7 +249,7 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
         parts = part.parts[held.column]
         # Cache the source locations of an ACL's rules, so that unchanged ACLs are not read again.
         if parts:
-            yield from part.work_out(f"sources of {held.column}", _child_sources, name, parts).items()
+            yield from part.compute_cached(f"sources of {held.column}", _child_sources, name, parts).items()
 
 
 def _child_sources(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
@@ -261,7 +261,8 @@ def _child_sources(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
 
 def _rule_numbers_by_acl(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:
     return {
-        acl.columns["name"]: acl.work_out("places", _rule_numbers, acl.parts[RULES]) for acl in acls.values()
+        acl.columns["name"]: acl.compute_cached("places", _rule_numbers, acl.parts[RULES])
+        for acl in acls.values()
     }
 
 

@@ -88,7 +88,7 @@ class Part:
     - `decoded` caches the Python object that was decoded from the row.
     - `values` caches a topology's attributes before validation.
     - `former` keeps the previous `decoded` and `values`, so that only changes need validation.
-    - `kept` caches the results of `work_out`.
+    - `kept` caches the results of `compute_cached`.
     - `sources` caches the (path, 'file:line') pairs of an entity and of the entities inside it.
 
     Comparisons ignore the UUID and the cached objects.
@@ -105,7 +105,7 @@ class Part:
     kept: dict[str, Latest[Any]] | None = field(default=None, compare=False)
     sources: tuple[tuple[str, str], ...] | None = field(default=None, compare=False, init=False)
 
-    def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
+    def compute_cached(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
         """Return `function(*inputs)`, reusing the last result if the inputs are the same objects.
 
         Only topology rows and ACL rows cache results. Other rows are small and numerous, so caches for them
@@ -311,9 +311,9 @@ def _interfaces(*nodes: Mapping[Key, Part]) -> Iterator[tuple[str, Part]]:
 
 def zones_of(root: Part) -> dict[str, int]:
     """Return the stored conntrack zones, keyed by 'node:interface' or by 'routers/NAME'."""
-    lists = (root.work_out(f"zones of {name}", _zones, root.parts[name]) for name in ENDPOINT_NODES)
-    routers = root.work_out("zones of routers", _router_zones, root.parts[ROUTERS])
-    return root.work_out("zones", partial(_merge_numbers, Steady()), *lists, routers)
+    lists = (root.compute_cached(f"zones of {name}", _zones, root.parts[name]) for name in ENDPOINT_NODES)
+    routers = root.compute_cached("zones of routers", _router_zones, root.parts[ROUTERS])
+    return root.compute_cached("zones", partial(_merge_numbers, Steady()), *lists, routers)
 
 
 def _zones(nodes: Mapping[Key, Part]) -> dict[str, int]:
@@ -359,9 +359,9 @@ def meters_of(root: Part) -> dict[str, int]:
 
     The database stores meter N as N + 1, because 0 means 'no meter'.
     """
-    lists = (root.work_out(f"meters of {name}", _meters, root.parts[name]) for name in ENDPOINT_NODES)
-    uplinks = root.work_out("meters of uplinks", _uplink_meters, root.parts[UPLINKS])
-    return root.work_out("meters", partial(_merge_numbers, Steady()), *lists, uplinks)
+    lists = (root.compute_cached(f"meters of {name}", _meters, root.parts[name]) for name in ENDPOINT_NODES)
+    uplinks = root.compute_cached("meters of uplinks", _uplink_meters, root.parts[UPLINKS])
+    return root.compute_cached("meters", partial(_merge_numbers, Steady()), *lists, uplinks)
 
 
 def _meters(nodes: Mapping[Key, Part]) -> dict[str, int]:

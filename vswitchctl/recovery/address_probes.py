@@ -21,7 +21,7 @@ from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import L2_LEARNING
 from vswitchctl.recovery.running_vms import RunningVm
-from vswitchctl.topology.addresses.pools import slaac_identifier
+from vswitchctl.topology.queries.dhcp import interface_identifier
 
 PROBE_INTERVALS: Final = (1.0, 1.0, 2.0)
 """The seconds to wait after each probe: PROBE_NUM, PROBE_MIN and ANNOUNCE_WAIT of RFC 5227 section 1.1."""
@@ -92,5 +92,5 @@ def _probe(mac: bytes, address: bytes) -> bytes:
     if len(address) == 4:
         return frames.arp_request(frames.Station(mac, bytes(4)), address)
     link_local_prefix = 0xFE80 << 112  # fe80::/64
-    link_local = link_local_prefix | slaac_identifier(mac.hex(":"))
+    link_local = link_local_prefix | interface_identifier(mac.hex(":"))
     return frames.neighbour_solicitation(frames.Station(mac, link_local.to_bytes(16)), address)

@@ -17,7 +17,7 @@ def test_an_ifindex_counts_only_in_its_namespace() -> None:
     veth = SimpleNamespace(index=5, name="web", owner=owner, kind="veth", peer=3, peer_nsid=0)
     links = (nic, port, veth)
     root = Mock(links={link.name: link for link in links}, by_index={link.index: link for link in links})
-    work = Mock(host=Mock(contents={ROOT: root}), good=lambda _: ())
+    work = Mock(host=Mock(contents={ROOT: root}), not_failed=lambda _: ())
     inner = Mock(namespace="web", link=Mock(index=3))
     with patch.object(host_addresses, "_move") as move:
         host_addresses.restore_host_addresses(work, {Mock(namespace=ROOT, link=veth): None})

@@ -50,7 +50,7 @@ def cleanup() -> Iterator[ExitStack]:
 def connect(cleanup: ExitStack) -> connection.Connection:
     watched = connection.Connection("test:///default", lambda: None)
     cleanup.callback(watched.close, 10)
-    until(lambda: watched.told.domains, "the domains are read")
+    until(lambda: watched.cache.domains, "the domains are read")
     return watched
 
 
@@ -59,10 +59,10 @@ def test_networks_are_read_again_after_a_restart(daemon: NetworkDaemon, cleanup:
     first_client = watched.handle
     daemon.instance = None
     watched.refresh(0)
-    until(lambda: watched.handle not in (None, first_client) and not watched.told.silent, "it reconnects")
-    assert list(watched.told.networks) == ["of instance 1"]
+    until(lambda: watched.handle not in (None, first_client) and not watched.cache.silent, "it reconnects")
+    assert list(watched.cache.networks) == ["of instance 1"]
     daemon.instance = 2
-    until(lambda: list(watched.told.networks) == ["of instance 2"], "the new instance is found")
+    until(lambda: list(watched.cache.networks) == ["of instance 2"], "the new instance is found")
 
 
 def test_a_host_without_networks_keeps_its_connection(daemon: NetworkDaemon, cleanup: ExitStack) -> None:
@@ -70,4 +70,4 @@ def test_a_host_without_networks_keeps_its_connection(daemon: NetworkDaemon, cle
     watched = connect(cleanup)
     client = watched.handle
     watched.refresh(30)
-    assert (watched.handle, watched.told.silent) == (client, "")
+    assert (watched.handle, watched.cache.silent) == (client, "")

@@ -89,14 +89,14 @@ def test_an_answer_from_before_the_switch_over_does_not_take_it_back(monkeypatch
         return answer
 
     def states() -> list[tuple[str, str]]:
-        return [(one.state, one.migration) for one in watched.told.domains.values()]
+        return [(one.state, one.migration) for one in watched.cache.domains.values()]
 
     libvirt.virEventRegisterDefaultImpl()  # before the first connection; no event is needed
     watched = connection.Connection("test:///default", lambda: changed.put(None))
     try:
         while states() != [("running", "")]:
             changed.get(timeout=10)
-        (uuid,) = watched.told.domains
+        (uuid,) = watched.cache.domains
         monkeypatch.setattr(connection, "read_domain", read)
         watched.look_again([uuid])
         asked.get(timeout=10)
@@ -123,21 +123,21 @@ def test_who_hands_a_domain_over_knows_first_that_it_stands_still(monkeypatch: p
 
     def read(_: Any, __: str, uuid: str, *___: Any) -> Domain:
         gate.wait(10)
-        return watched.told.domains[uuid]
+        return watched.cache.domains[uuid]
 
     libvirt.virEventRegisterDefaultImpl()
     watched = connection.Connection("test:///default", lambda: told.put("all"), lambda: told.put("leaving"))
     try:
-        while not watched.told.domains:
+        while not watched.cache.domains:
             told.get(timeout=10)
         watched.refresh(10)
         while not told.empty():
             told.get()
-        (uuid,) = watched.told.domains
+        (uuid,) = watched.cache.domains
         monkeypatch.setattr(connection, "read_domain", read)
         watched._life_event(None, watched.find(uuid), *connection._PAUSED_FOR_MIGRATION, None)
         assert told.get(timeout=10) == "leaving"
-        assert watched.told.domains[uuid].migration == "out"
+        assert watched.cache.domains[uuid].migration == "out"
         assert told.empty()
         gate.set()
         assert told.get(timeout=10) == "all"
@@ -188,9 +188,9 @@ def test_a_domain_that_failed_to_come_may_start_by_itself_later() -> None:
     libvirt.virEventRegisterDefaultImpl()
     watched = connection.Connection("test:///default", lambda: changed.put(None))
     try:
-        while not watched.told.domains:
+        while not watched.cache.domains:
             changed.get(timeout=10)
-        (uuid,) = watched.told.domains
+        (uuid,) = watched.cache.domains
         for one in (uuid, "one that is gone"):
             watched._asked.add(one)
             watched._coming.add(one)
@@ -218,7 +218,7 @@ def test_many_domains_that_start_at_once_leave_libvirt_to_the_readers(
     monkeypatch.setattr(watched, "find", lambda uuid: uuid)
     monkeypatch.setattr(connection, "is_incoming", is_incoming)
     try:
-        while not watched.told.domains:
+        while not watched.cache.domains:
             changed.get(timeout=10)
         watched.refresh(10)
         for uuid in ("u-1", "u-2", "u-3"):

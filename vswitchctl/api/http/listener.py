@@ -19,7 +19,7 @@ from typing import Any
 from vswitchctl.api.http.limits import ApiLimits, Slots, site_of
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.protocol import BoundedProtocol
-from vswitchctl.api.http.tls import Telling
+from vswitchctl.api.http.tls import AlertingContext
 
 ACCEPT_RETRY_INTERVAL = 1.0
 """The delay in seconds before accept() is retried after a shortage of descriptors or memory.
@@ -57,7 +57,7 @@ class Listener:
     tls: Callable[[], ssl.SSLContext] | None = None
 
 
-class Door:
+class Acceptor:
     """Accepts the connections of one listener, and enforces the total and per-client limits."""
 
     def __init__(self, listener: Listener, limits: ApiLimits) -> None:
@@ -126,7 +126,7 @@ class Door:
         tls = None
         if self._listener.tls is not None:
             tls_timeout = self._limits.head
-            tls = Telling(self._listener.tls(), connection)
+            tls = AlertingContext(self._listener.tls(), connection)
         # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
         context: Any = tls
         try:

@@ -23,7 +23,7 @@ import uvicorn
 from fastapi import FastAPI
 
 from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.api.http.listener import Door, Listener, tcp_peer
+from vswitchctl.api.http.listener import Acceptor, Listener, tcp_peer
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.protocol import BoundedProtocol, PeerCheckedProtocol
 from vswitchctl.api.http.tls import TlsFiles, bind_tcp
@@ -76,21 +76,21 @@ TlsContext = Callable[[], ssl.SSLContext]
 class _Uvicorn(uvicorn.Server):
     """A uvicorn server that supports a different protocol and TLS settings on each listening socket.
 
-    Each socket has a `Door` object that accepts its connections.
+    Each socket has an `Acceptor` object that accepts its connections.
     """
 
     def __init__(self, config: uvicorn.Config, limits: ApiLimits, ready: Callable[[], None]) -> None:
         super().__init__(config)
         self._limits = limits
         self._ready = ready
-        self._doors: list[Door] = []
+        self._acceptors: list[Acceptor] = []
         self.listeners: list[tuple[socket.socket, TlsContext | None]] = []
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         await super().startup(sockets=[])
-        self._doors = [Door(self._listener(*listener), self._limits) for listener in self.listeners]
-        for door in self._doors:
-            door.open()
+        self._acceptors = [Acceptor(self._listener(*listener), self._limits) for listener in self.listeners]
+        for acceptor in self._acceptors:
+            acceptor.open()
         self._ready()
 
     def _listener(self, listening: socket.socket, tls: TlsContext | None) -> Listener:
@@ -106,8 +106,8 @@ class _Uvicorn(uvicorn.Server):
         return Listener(listening, protocol, unix_peer if tls is None else tcp_peer, tls)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        for door in self._doors:
-            await door.close()
+        for acceptor in self._acceptors:
+            await acceptor.close()
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager

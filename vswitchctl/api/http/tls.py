@@ -107,7 +107,7 @@ class TlsFiles:
         return FileBackedCache(self.context, (self.certificate, self.key, *clients))
 
 
-class Telling:
+class AlertingContext:
     """An SSL context for one connection that tells the client why a TLS handshake failed.
 
     It sends the TLS alert (RFC 8446 section 6.2), which asyncio would otherwise discard.

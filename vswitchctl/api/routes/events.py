@@ -182,7 +182,7 @@ async def events(
                 f"cannot open another event stream: the limit of {MAX_SUBSCRIBERS} clients has been reached",
                 "close some event streams, or read the stored events with ?format=json",
             )
-        stream = _stream(journal, chosen, start, request.app.state.bells)
+        stream = _stream(journal, chosen, start, request.app.state.event_subscription)
         return StreamingResponse(
             stream, media_type="text/event-stream", headers={"Cache-Control": "no-store"}
         )
@@ -196,7 +196,7 @@ def _read_stored_batches(journal: Journal, event_filter: EventFilter, start: int
     batch = journal.after(start, event_filter)
     yield batch
     while batch.more:
-        batch = journal.after(batch.last, event_filter, reported=batch.told)
+        batch = journal.after(batch.last, event_filter, reported=batch.reported_lost)
         yield batch
 
 
@@ -238,7 +238,7 @@ class _EventNotifier:
         woken.set()
 
 
-class Bells:
+class SharedSubscription:
     """Lets all HTTP event streams share one subscription to the daemon's event log.
 
     All streams must run in the same asyncio loop.
@@ -249,7 +249,7 @@ class Bells:
         self._stream_count = 0
 
     @contextlib.contextmanager
-    def bell(self, journal: Journal) -> Iterator[_EventNotifier]:
+    def join(self, journal: Journal) -> Iterator[_EventNotifier]:
         if self._notifier is None:
             self._notifier = _EventNotifier(journal)
         self._stream_count += 1
@@ -266,18 +266,18 @@ class Bells:
 
 
 async def _stream(
-    journal: Journal, event_filter: EventFilter, start: int, bells: Bells
+    journal: Journal, event_filter: EventFilter, start: int, event_subscription: SharedSubscription
 ) -> AsyncIterator[str]:
     """Yield server-sent events (html.spec.whatwg.org, section 9.2) until the client disconnects.
 
     Events are read and sent one batch at a time, so that a slow client cannot fill the daemon's memory.
     """
-    with bells.bell(journal) as notifier:
+    with event_subscription.join(journal) as notifier:
         yield ": the stream begins with the stored events\n\n"
         batch = EventBatch((), start)
         while True:
             wakeup = notifier.next
-            batch = journal.after(batch.last, event_filter, reported=batch.told)
+            batch = journal.after(batch.last, event_filter, reported=batch.reported_lost)
             if batch.events:
                 yield "".join(_format_sse_message(journal, event) for event in batch.events)
             elif not batch.more and not await _wait_for_event(wakeup, HEARTBEAT_INTERVAL):

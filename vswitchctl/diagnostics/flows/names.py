@@ -42,8 +42,11 @@ class Scope:
 class HostNames:
     """Translates between names and numeric IDs, such as port numbers and VLAN tags, on one host.
 
-    `towards` maps each tunnel port to the bridge at the other end of the tunnel. With `installed`, the state
-    that a former holder has left under a number is not attributed to the new holder.
+    `towards` maps each tunnel port to the bridge at the other end of the tunnel. `ofports` has the
+    OpenFlow port numbers.
+
+    A number, such as a conntrack zone, can pass from one object (its holder) to another. `installed` records
+    whose state the switch still has, so that old connections are not attributed to the new holder.
     """
 
     intent: Intent
@@ -120,7 +123,7 @@ class HostNames:
         }
 
     @cached_property
-    def behind(self) -> Mapping[tuple[str, int], str]:
+    def port_peers(self) -> Mapping[tuple[str, int], str]:
         """Map each (bridge, OpenFlow port) to the connected peer, such as 'web1:eth0' or 'br-b'."""
         peers = {}
         for key, spec in self.ports.items():
@@ -164,7 +167,7 @@ class HostNames:
         return {(key.bridge, number): key.name for key, number in self.ofports.items()}
 
     @cached_property
-    def _tags(self) -> Mapping[str, Mapping[int, str]]:
+    def _network_names(self) -> Mapping[str, Mapping[int, str]]:
         return {name: networks_by_tag(stored) for name, stored in self.intent.items()}
 
     @cached_property
@@ -172,9 +175,9 @@ class HostNames:
         return HostZones(self.intent, self.host)
 
     @cached_property
-    def _ports(self) -> Mapping[str, Mapping[int, str]]:
+    def _port_labels(self) -> Mapping[str, Mapping[int, str]]:
         names: dict[str, dict[int, str]] = defaultdict(dict)
-        for (bridge, number), end in self.behind.items():
+        for (bridge, number), end in self.port_peers.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
             # Give readable names to the ports of VLAN subinterfaces and of DHCP servers.
@@ -187,14 +190,14 @@ class HostNames:
         return names
 
     @cached_property
-    def _acl_sets(self) -> Mapping[str, Mapping[int, str]]:
+    def _acl_set_names(self) -> Mapping[str, Mapping[int, str]]:
         return {
             name: {number: " + ".join(names) for names, number in number_acl_sets(stored.topology).items()}
             for name, stored in self.intent.items()
         }
 
     @cached_property
-    def _routers(self) -> Mapping[str, Mapping[int, str]]:
+    def _router_names(self) -> Mapping[str, Mapping[int, str]]:
         return {
             name: {number: router for router, number in router_numbers(stored.topology).items()}
             for name, stored in self.intent.items()
@@ -207,10 +210,10 @@ class HostNames:
         """
         topology = self.bridge(bridge).owner.topology
         return Names(
-            self._tags.get(topology, {}),
-            self._ports.get(bridge, {}),
-            self._acl_sets.get(topology, {}),
-            self._routers.get(topology, {}),
+            self._network_names.get(topology, {}),
+            self._port_labels.get(bridge, {}),
+            self._acl_set_names.get(topology, {}),
+            self._router_names.get(topology, {}),
         )
 
     def bridge(self, name: str) -> OvsBridgeSpec:
@@ -245,7 +248,7 @@ class HostNames:
         return None
 
     def is_inherited(self, bridge: str, number: BridgeNumber, entity: EntityId) -> bool:
-        """Check whether a bridge still has the state of a predecessor under a number of `entity`."""
+        """Check whether a bridge still has the state of the former holder of one of `entity`'s numbers."""
         stored = self.intent.get(self.bridge(bridge).owner.topology)
         if stored is None or self.installed is None:
             return False
@@ -270,13 +273,14 @@ class HostNames:
 
     def network(self, text: str) -> Scope:
         return _merge_scopes(
-            self._of_networks(stored, [name])
+            self._networks_scope(stored, [name])
             for stored, name in self._find_entities("networks", "network", text)
         )
 
     def tenant(self, text: str) -> Scope:
         return _merge_scopes(
-            self._of_tenant(stored, name) for stored, name in self._find_entities("tenants", "tenant", text)
+            self._tenant_scope(stored, name)
+            for stored, name in self._find_entities("tenants", "tenant", text)
         )
 
     def acl(self, text: str) -> Scope:
@@ -292,7 +296,7 @@ class HostNames:
         """
         topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()
-        for stored in self._stored(topology):
+        for stored in self._select_topologies(topology):
             ends = [end for end in stored.topology.endpoints() if name in (end, split_end(end).node)]
             owners.update(Owner(stored.topology.name, Section.INTERFACES.id(end)) for end in ends)
             owners.update(
@@ -300,12 +304,13 @@ class HostNames:
                 for link in stored.topology.links
                 if name == link_name(link) or name in link.ends or not set(ends).isdisjoint(link.ends)
             )
-        return self._with_ports(owners, name, text)
+        return self._port_scope(owners, name, text)
 
-    def _with_ports(self, owners: set[Owner], device: str, text: str) -> Scope:
+    def _port_scope(self, owners: set[Owner], device: str, text: str) -> Scope:
         ports: dict[str, set[int]] = defaultdict(set)
         for key, spec in self.ports.items():
-            if key in self.ofports and (spec.owner in owners or key.name == device) and key.bridge != device:
+            is_selected = spec.owner in owners or key.name == device
+            if is_selected and key in self.ofports and key.bridge != device:
                 ports[key.bridge].add(self.ofports[key])
         if not owners and not ports:
             ends = {end for stored in self.intent.values() for end in stored.topology.endpoints()}
@@ -318,7 +323,7 @@ class HostNames:
             ports={bridge: frozenset(ports_of_bridge) for bridge, ports_of_bridge in ports.items()},
         )
 
-    def _of_tenant(self, stored: Stored, tenant: str) -> Scope:
+    def _tenant_scope(self, stored: Stored, tenant: str) -> Scope:
         topology = stored.topology
         networks = [name for name, network in topology.networks.items() if network.tenant == tenant]
         nodes = [
@@ -331,9 +336,9 @@ class HostNames:
         entities += [Section.NODES.id(name) for name in nodes]
         entities += [Section.ROUTERS.id(name) for name in routers]
         tenant_scope = Scope(frozenset(Owner(topology.name, entity) for entity in entities))
-        return _merge_scopes((tenant_scope, self._of_networks(stored, networks)))
+        return _merge_scopes((tenant_scope, self._networks_scope(stored, networks)))
 
-    def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
+    def _networks_scope(self, stored: Stored, networks: Iterable[str]) -> Scope:
         """Return a filter that finds the flows of the given networks.
 
         The filter includes the flows of the networks' endpoints, links, ACLs and Linux bridges.
@@ -352,16 +357,15 @@ class HostNames:
         entities += [Section.INTERFACES.id(end) for end in ends]
         entities += [Section.NODES.id(name) for name in linux_bridges]
         entities += [Section.ACLS.id(acl) for interface in ends.values() for acl in interface.acls]
+        members = linux_bridges | ends.keys()
         entities += [
-            Section.LINKS.id(link_name(link))
-            for link in topology.links
-            if not (linux_bridges | ends.keys()).isdisjoint(link.ends)
+            Section.LINKS.id(link_name(link)) for link in topology.links if not members.isdisjoint(link.ends)
         ]
         owners = frozenset(Owner(topology.name, entity) for entity in entities)
         tags = frozenset((topology.name, stored.tags[name]) for name in names if name in stored.tags)
         return Scope(owners, tags)
 
-    def _stored(self, topology: str | None) -> Iterator[Stored]:
+    def _select_topologies(self, topology: str | None) -> Iterator[Stored]:
         if topology is None:
             yield from self.intent.values()
         else:
@@ -370,7 +374,9 @@ class HostNames:
     def _find_entities(self, section: str, noun: str, text: str) -> list[tuple[Stored, str]]:
         topology, name = _split_topology_prefix(text)
         matches = [
-            (stored, name) for stored in self._stored(topology) if name in getattr(stored.topology, section)
+            (stored, name)
+            for stored in self._select_topologies(topology)
+            if name in getattr(stored.topology, section)
         ]
         if not matches:
             names = {key for stored in self.intent.values() for key in getattr(stored.topology, section)}

@@ -49,7 +49,7 @@ class SwitchStatsService:
                     bridge=name,
                     number=number,
                     device=names.port_names.get((name, number), ""),
-                    peer=names.behind.get((name, number), ""),
+                    peer=names.port_peers.get((name, number), ""),
                     **counts._asdict(),
                 )
                 views.append(view)

@@ -75,7 +75,7 @@ class Macs:
 
     @cached_property
     def _ofports_by_endpoint(self) -> Mapping[tuple[str, str], int]:
-        return {(bridge, end): number for (bridge, number), end in self._names.behind.items()}
+        return {(bridge, end): number for (bridge, number), end in self._names.port_peers.items()}
 
     @cached_property
     def _devices(self) -> Mapping[tuple[str, int], str]:
@@ -160,7 +160,7 @@ class Macs:
         if port is None or network is None or not _MAC.fullmatch(mac):
             return None
         ofport = int(port[1], 16)
-        neighbour = self._names.behind.get((bridge, ofport), "")
+        neighbour = self._names.port_peers.get((bridge, ofport), "")
         if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
             # Skip an endpoint's own MAC address, because it is already listed as a declared address.
             # After a VM migrates, the switch may learn its MAC address although the topology lists it.

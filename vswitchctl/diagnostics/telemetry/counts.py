@@ -145,7 +145,7 @@ def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Port
             continue
         port_counts = counts[key.bridge].ports.get(number)
         if port_counts is not None:
-            end = names.behind.get((key.bridge, number), "")
+            end = names.port_peers.get((key.bridge, number), "")
             tenant = tenants.ends.get((spec.owner.topology, end), "")
             is_vlan = spec.type == "patch" and end in names.vlans
             summed = not is_vlan or (spec.owner.topology, carrier_of(end)) not in tenants.ends

@@ -36,7 +36,7 @@ MAX_BATCH_SIZE = 256
 
 ALL = EventFilter()
 
-_number = attrgetter("number")
+_event_number = attrgetter("number")
 
 _FIELDS = set(EventView.model_fields)
 """All events share this set of field names, which halves their memory use.
@@ -52,50 +52,50 @@ class EventBatch:
     """A batch of events for a subscriber, with the oldest event first.
 
     - `last` is the sequence number after which the next batch starts.
-    - `told` prevents duplicate loss reports. It counts the events after `last` already reported as lost.
+    - `reported_lost` counts the events after `last` that were already reported as lost.
     - `more` is true if another batch is available.
     """
 
     events: tuple[EventView, ...]
     last: int
-    told: int = 0
+    reported_lost: int = 0
     more: bool = False
 
 
 class _Ring(Sequence[EventView]):
     """A ring buffer that holds the most recent `size` events, with the oldest event first.
 
-    `gone` is the sequence number of the last discarded event.
+    `last_discarded` is the sequence number of the last discarded event.
     """
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._kept: list[EventView] = []
+        self._events: list[EventView] = []
         self._oldest = 0
-        self.gone = 0
+        self.last_discarded = 0
 
     def append(self, event: EventView) -> None:
-        if len(self._kept) < self._size:
-            self._kept.append(event)
+        if len(self._events) < self._size:
+            self._events.append(event)
             return
-        self.gone = self._kept[self._oldest].number
-        self._kept[self._oldest] = event
+        self.last_discarded = self._events[self._oldest].number
+        self._events[self._oldest] = event
         self._oldest = (self._oldest + 1) % self._size
 
     def __len__(self) -> int:
-        return len(self._kept)
+        return len(self._events)
 
     def __getitem__(self, index: Any) -> Any:
-        if not 0 <= index < len(self._kept):
+        if not 0 <= index < len(self._events):
             raise IndexError(index)
-        return self._kept[(self._oldest + index) % self._size]
+        return self._events[(self._oldest + index) % self._size]
 
-    def place(self, number: int) -> int:
+    def index_after(self, number: int) -> int:
         """Return the index of the first event whose sequence number is greater than `number`."""
-        return bisect_right(self, number, key=_number)
+        return bisect_right(self, number, key=_event_number)
 
-    def above(self, number: int) -> Iterator[EventView]:
-        return (self[index] for index in range(self.place(number), len(self)))
+    def events_after(self, number: int) -> Iterator[EventView]:
+        return (self[index] for index in range(self.index_after(number), len(self)))
 
 
 class _FairRing(_Ring):
@@ -109,14 +109,15 @@ class _FairRing(_Ring):
         self._numbers = FairQueue[int](size)
 
     def append(self, event: EventView, share: bytes = b"") -> None:
-        self._kept.append(event)
+        self._events.append(event)
         discarded = self._numbers.put(share, event.number)
         if discarded is not None:
-            del self._kept[bisect_right(self._kept, discarded, key=_number) - 1]
-            self.gone = max(self.gone, discarded)
+            discarded_index = bisect_right(self._events, discarded, key=_event_number) - 1
+            del self._events[discarded_index]
+            self.last_discarded = max(self.last_discarded, discarded)
 
     def __getitem__(self, index: Any) -> Any:
-        return self._kept[index]
+        return self._events[index]
 
 
 class Journal:
@@ -124,9 +125,9 @@ class Journal:
 
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
-        """This random ID changes when the daemon restarts."""
-        self._ends: Mapping[str, int] = {}
-        self._acls = _FairRing(kept_of_acls)
+        """This random ID identifies one run of the daemon, and changes when the daemon restarts."""
+        self._last_saved_by_life: Mapping[str, int] = {}
+        self._acl_lines = _FairRing(kept_of_acls)
         self._general_events = _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
@@ -136,30 +137,35 @@ class Journal:
         self._subscriber_count = 0
 
     def restore(self, events: Sequence[EventView], ends: Mapping[str, int]) -> None:
-        """Begin with saved events. `ends` maps each earlier `life` to the last number that it has saved."""
+        """Load the events that earlier runs of the daemon have saved.
+
+        `ends` maps the ID (`life`) of each earlier run to the number of its last saved event.
+        """
         with self._changed:
-            self._ends = ends
+            self._last_saved_by_life = ends
             if events:
-                self._general_events.gone = events[0].number - 1
+                self._general_events.last_discarded = events[0].number - 1
             for event in events:
                 self._general_events.append(EventView.model_construct(_FIELDS, **dict(event)))
-            self._last = max([0, *ends.values(), *map(_number, events)])
+            self._last = max([0, *ends.values(), *map(_event_number, events)])
 
     def position(self, life: str, number: int) -> int:
         """Return where a subscriber continues after it has seen event `number` of the daemon's run `life`.
 
-        The numbers that a crashed daemon had not saved are given to other events.
+        After a crash, the numbers of unsaved events are used again. A subscriber of an earlier run therefore
+        continues no later than after the last saved event of that run.
         """
         if life == self.life:
             return number
-        return min(number, self._ends.get(life, 0))
+        return min(number, self._last_saved_by_life.get(life, 0))
 
     def unsaved(self, number: int, event_filter: EventFilter) -> tuple[tuple[EventView, ...], int]:
         """Return a batch of the events after `number` and its last number, without counting any as lost."""
         with self._changed:
             matching = filter(event_filter.fits, self._events_after(number))
             events = tuple(islice(matching, MAX_BATCH_SIZE))
-            return events, events[-1].number if len(events) == MAX_BATCH_SIZE else self._last
+            last = events[-1].number if len(events) == MAX_BATCH_SIZE else self._last
+            return events, last
 
     def record(self, *new_events: NewEvent) -> None:
         """Append the events to the journal in order, and then notify the subscribers once."""
@@ -183,6 +189,7 @@ class Journal:
 
     def _add(self, new_event: NewEvent, share: bytes) -> None:
         self._last += 1
+        # One event can stand for several occurrences, which its field `count` gives.
         self._counts[new_event.kind] += int(new_event.fields.get("count", 1))
         event = EventView.model_construct(
             _FIELDS,
@@ -191,7 +198,7 @@ class Journal:
             fields=new_event.fields,
         )  # fmt: skip
         if new_event.kind is EventKind.ACL_LOG:
-            self._acls.append(event, share)
+            self._acl_lines.append(event, share)
         else:
             self._general_events.append(event)
 
@@ -203,13 +210,13 @@ class Journal:
         If `number` is higher than any recorded sequence number, the batch starts with the oldest event.
 
         If the subscriber has missed events, the batch starts with an `events.lost` event. To avoid reporting
-        a loss twice, set `reported` to the `told` field of the previous batch.
+        a loss twice, set `reported` to the `reported_lost` field of the previous batch.
         """
         with self._changed:
             if number > self._last:
                 number = 0
                 reported = 0
-            discarded = max((ring.gone for ring in self._rings(event_filter)), default=0)
+            discarded = max((ring.last_discarded for ring in self._rings_for(event_filter)), default=0)
             missed = self._count_discarded(number, discarded) - reported
             self._lost += missed
             matching = (event for event in self._events_after(number) if event_filter.fits(event))
@@ -218,7 +225,7 @@ class Journal:
             last = events[-1].number if has_more and events else self._last
             reported = self._count_discarded(last, discarded)
         if missed:
-            events = (_lost(missed, discarded), *events)
+            events = (_loss_event(missed, discarded), *events)
         return EventBatch(events, last, reported, has_more)
 
     def latest(
@@ -226,40 +233,50 @@ class Journal:
     ) -> tuple[EventView, ...]:
         """Return the last `count` matching events, oldest first. Omit events from before `since`."""
         with self._changed:
-            events = merge(reversed(self._acls), reversed(self._general_events), key=_number, reverse=True)
+            events = merge(
+                reversed(self._acl_lines), reversed(self._general_events), key=_event_number, reverse=True
+            )
             recent = takewhile(lambda event: since is None or event.time >= since, events)
             newest_first = tuple(islice(filter(event_filter.fits, recent), count))
         return newest_first[::-1]
 
-    def _rings(self, event_filter: EventFilter) -> Iterator[_Ring]:
-        acls = EventKind.ACL_LOG.subject
-        if event_filter.concerns(acls):
-            yield self._acls
-        if not event_filter.kinds or any(kind.partition(".")[0] != acls for kind in event_filter.kinds):
+    def _rings_for(self, event_filter: EventFilter) -> Iterator[_Ring]:
+        """Yield the ring buffers that can hold events that match the filter."""
+        acl_subject = EventKind.ACL_LOG.subject
+        if event_filter.concerns(acl_subject):
+            yield self._acl_lines
+        if not event_filter.kinds or any(
+            kind.partition(".")[0] != acl_subject for kind in event_filter.kinds
+        ):
             yield self._general_events
 
     def _count_discarded(self, start: int, end: int) -> int:
         """Count the discarded events whose sequence number is above `start` and at most `end`."""
         if end <= start:
             return 0
-        retained = sum(ring.place(end) - ring.place(start) for ring in (self._acls, self._general_events))
+        retained = sum(
+            ring.index_after(end) - ring.index_after(start)
+            for ring in (self._acl_lines, self._general_events)
+        )
         return end - start - retained
 
     def _events_after(self, number: int) -> Iterator[EventView]:
-        return merge(self._acls.above(number), self._general_events.above(number), key=_number)
+        return merge(
+            self._acl_lines.events_after(number), self._general_events.events_after(number), key=_event_number
+        )
 
     def of_acls(self) -> tuple[EventView, ...]:
         """Return the ACL log lines that are still in the journal."""
         with self._changed:
-            return tuple(self._acls)
+            return tuple(self._acl_lines)
 
-    def wait(self, true: Callable[[], bool], timeout: float) -> None:
+    def wait(self, predicate: Callable[[], bool], timeout: float) -> None:
         """Block until the given predicate returns True, or until `timeout` seconds have passed.
 
         The predicate is evaluated whenever events are recorded, and must return quickly.
         """
         with self._changed:
-            self._changed.wait_for(true, timeout)
+            self._changed.wait_for(predicate, timeout)
 
     def follow(self, wake: Wake) -> Callable[[], None]:
         """Subscribe to new events, and return a function that cancels the subscription.
@@ -269,11 +286,11 @@ class Journal:
         with self._changed:
             self._wake_callbacks += (wake,)
 
-        def end() -> None:
+        def unsubscribe() -> None:
             with self._changed:
                 self._wake_callbacks = tuple(waker for waker in self._wake_callbacks if waker is not wake)
 
-        return end
+        return unsubscribe
 
     @property
     def last(self) -> int:
@@ -304,7 +321,7 @@ class Journal:
             return dict(self._counts)
 
 
-def _lost(count: int, number: int) -> EventView:
+def _loss_event(count: int, number: int) -> EventView:
     if count == 1:
         message = "1 event was lost, because the daemon keeps only the most recent events"
     else:

@@ -69,7 +69,7 @@ def look_up_connection(
         state, mark = entry or (NEW, 0)
         return ConntrackLookup(zone, state, mark, known=entry is not None)
     opener = given.opened or connection
-    _, client, _, _, _ = opener
+    client = opener.source
     entry = _find_entry(entries(), opener)
     _, mark = entry or (NEW, 0)
     if given.state:

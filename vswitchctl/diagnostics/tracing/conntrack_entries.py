@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NAMES, PROTOCOLS_WITH_PORTS
 from vswitchctl.model.state.conntrack import CARRIED, RENEWED
@@ -14,11 +15,19 @@ UNTRACKED = "inv|trk"
 RELATED = "rel|trk"
 RELATED_REPLY = "rel|rpl|trk"
 
-Connection = tuple[str, str, str, str, str]
-"""A `Connection` is a 5-tuple: protocol, source IP, destination IP, source port, destination port.
 
-For ICMP, the type and the code replace the ports.
-"""
+class Connection(NamedTuple):
+    """The 5-tuple of a packet, as text. `protocol` is the IP protocol number.
+
+    For ICMP, `source_port` holds the type and `destination_port` holds the code.
+    """
+
+    protocol: str
+    source: str
+    destination: str
+    source_port: str
+    destination_port: str
+
 
 _TUPLE = re.compile(
     r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"

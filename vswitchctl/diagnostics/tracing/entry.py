@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from ipaddress import ip_address, ip_interface, ip_network
+from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
@@ -48,6 +49,7 @@ class Sender:
 
     @property
     def is_end(self) -> bool:
+        """Check whether the sender is an endpoint, which is an interface of a VM or of a namespace."""
         return not self.entity
 
     @property
@@ -84,7 +86,7 @@ class Sender:
         return "" if network is None else network.tenant
 
     @property
-    def own(self) -> tuple[str, ...]:
+    def ip_interfaces(self) -> tuple[str, ...]:
         """Return the IP addresses of the sender, with their prefix lengths."""
         interface = self.topology.interface(self.end) if self.is_end else None
         return () if interface is None else interface.ip
@@ -94,10 +96,10 @@ class Sender:
 
         Virtual IPs come last, because another interface may currently hold them.
         """
-        return [text for text in self._ordered if ip_address(text).version == version]
+        return [text for text in self._addresses_virtual_last if ip_address(text).version == version]
 
     @cached_property
-    def _ordered(self) -> tuple[str, ...]:
+    def _addresses_virtual_last(self) -> tuple[str, ...]:
         return tuple(str(ip_interface(text).ip) for text in sort_virtual_ips_last(self.topology, self.end))
 
 
@@ -146,7 +148,7 @@ def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
     topology, end = _require_single_match(text, matches)
     node = split_end(end).node
     is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
-    return Sender(topology, end, "", 0) if is_elsewhere else None
+    return Sender(topology, end, bridge="", port=0) if is_elsewhere else None
 
 
 def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
@@ -169,6 +171,7 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
     ]
     if nodes:
         return _find_node_sender(names, *_require_single_match(text, nodes))
+    # Try the name as a network device. A port with the name of its bridge stands for the bridge itself.
     for key in names.ofports:
         if key.name == name and key.bridge != name and key in names.ports:
             return _require_sender_at(names, key.bridge, names.ofports[key])
@@ -189,7 +192,7 @@ def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
     if owner is None or owner.topology not in names.intent:
         return None
     stored = names.intent[owner.topology]
-    end = names.behind.get((bridge, port), "")
+    end = names.port_peers.get((bridge, port), "")
     if end in stored.topology.endpoints():
         return Sender(stored, end, bridge, port)
     node = stored.topology.nodes.get(end)
@@ -280,13 +283,24 @@ def _unknown_endpoint_error(intent: Intent, text: str, name: str) -> NotFound:
 
 def _find_node_sender(names: HostNames, stored: Stored, node: str) -> Sender:
     """Find the Open vSwitch port to which an uplink or a Linux bridge is connected."""
-    for (bridge, port), end in sorted(names.behind.items()):
+    for (bridge, port), end in sorted(names.port_peers.items()):
         if end == node and names.port_owners[bridge, port].topology == stored.topology.name:
             return _require_sender_at(names, bridge, port)
     raise UserError(
         f"node '{node}' is not currently connected to a bridge",
         "to check the links, run: vswitchctl show links",
     )
+
+
+class _Ingress(NamedTuple):
+    """The Open vSwitch bridge that an endpoint's frames enter first, and the link that leads into it.
+
+    `via` is the Linux bridge to which the endpoint is attached, or ''.
+    """
+
+    via: str
+    bridge: str
+    link: Owner
 
 
 def _find_endpoint_sender(names: HostNames, stored: Stored, end: str) -> Sender:
@@ -302,35 +316,28 @@ def _find_endpoint_sender(names: HostNames, stored: Stored, end: str) -> Sender:
     return Sender(stored, end, bridge, names.ofports[key], via)
 
 
-def _find_ingress_bridge(stored: Stored, end: str) -> tuple[str, str, Owner]:
-    """Find the Open vSwitch bridge that an endpoint's frames enter first.
-
-    Return three values:
-    - the Linux bridge to which the endpoint is attached, or ''
-    - the Open vSwitch bridge
-    - the link through which the frames enter the Open vSwitch bridge
-    """
+def _find_ingress_bridge(stored: Stored, end: str) -> _Ingress:
     topology = stored.topology
     name = topology.name
     for link in topology.links:
         if end in link.ends:
             switch = next(link_end for link_end in link.ends if link_end != end)
             if isinstance(topology.nodes.get(switch), Bridge):
-                return "", switch, Owner(name, Section.LINKS.id(link_name(link)))
+                return _Ingress(via="", bridge=switch, link=Owner(name, Section.LINKS.id(link_name(link))))
             bridge, owner = _find_ovs_bridge_behind(topology, end, switch)
-            return switch, bridge, owner
+            return _Ingress(via=switch, bridge=bridge, link=owner)
     raise UserError(f"endpoint '{end}' has no link", "add a link for the endpoint to the topology file")
 
 
-def _find_ovs_bridge_behind(topology: Topology, end: str, linux: str) -> tuple[str, Owner]:
+def _find_ovs_bridge_behind(topology: Topology, end: str, linux_bridge: str) -> tuple[str, Owner]:
     """Follow the network's spanning tree from a Linux bridge to an Open vSwitch bridge.
 
     Return the Open vSwitch bridge and the link that leads to it.
     """
     interface = topology.interface(end)
     tree = forwarding(topology, interface.network).tree if interface is not None else frozenset()
-    todo = [linux]
-    visited = {linux}
+    todo = [linux_bridge]
+    visited = {linux_bridge}
     while todo:
         bridge = todo.pop()
         for link in topology.links:
@@ -345,8 +352,8 @@ def _find_ovs_bridge_behind(topology: Topology, end: str, linux: str) -> tuple[s
                 todo.append(neighbour)
     raise UserError(
         (
-            f"cannot trace the packets of endpoint '{end}': Linux bridge '{linux}' forwards them without "
-            "Open vSwitch"
+            f"cannot trace the packets of endpoint '{end}': Linux bridge '{linux_bridge}' forwards them "
+            "without Open vSwitch"
         ),
         "trace from an endpoint whose packets pass through an Open vSwitch bridge",
     )

@@ -132,7 +132,7 @@ class Hosts:
             self._load_all_topologies()
         return self.names.topology(name)
 
-    def meet(self, text: str) -> None:
+    def load_host_of(self, text: str) -> None:
         """Load the bridges and the ports of the host that has the named endpoint or node.
 
         `text` is a name such as 'web1:eth0' or 'TOPOLOGY/web1'. An unknown name is ignored. Raise UserError

@@ -25,11 +25,14 @@ from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.tables import MTU, ROUTE
 from vswitchctl.topology.queries.number_holders import networks_by_tag
 
+_BEFORE_FIRST_STEP = -1
+
 
 class Loss(NamedTuple):
     """The point at which a fault, such as a failed uplink, stops a traced packet.
 
     - `step` is the index of the last trace step that the packet completes, or -1 if there is none.
+    - `place` says where the packet is lost, such as 'at port eth1 of bridge br0'.
     - `far_bridge` names the receiving bridge if the packet is lost between two bridges.
     """
 
@@ -53,7 +56,7 @@ class Losses:
     """Finds the faults on the path of one traced packet.
 
     `size` is the length of the IP packet, or 0 to ignore MTU faults. `ip_version` is 0 for a non-IP frame.
-    `dhcp_client` is the side of the packet, 'src' or 'dst', that works without its address.
+    `dhcp_client` is 'src' or 'dst' if that side of the packet is a DHCP client, which needs no address yet.
     """
 
     def __init__(
@@ -73,22 +76,27 @@ class Losses:
         """
         if not self._hosts.faults.blocks_packets:
             return None
-        losses = [next(self._up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
+        # Each path to the endpoint contributes its first loss, or None if the path works.
+        losses = [next(self._losses_up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
         return losses[0] if losses and all(losses) else None
 
     def before_step(self, step: int) -> Loss | None:
         """Find the first fault, such as a failed link, on the packet's path up to the given step."""
-        return next(self._up_to_step(step), None) if self._hosts.faults.blocks_packets else None
+        return next(self._losses_up_to_step(step), None) if self._hosts.faults.blocks_packets else None
 
-    def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
-        yield from self._up_to_step(exit_.step)
-        yield from self._at_port(exit_.bridge, exit_.port, exit_.step, self._network(exit_), side="dst")
-        yield from self._at_next_hop(exit_)
+    def _losses_up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
+        yield from self._losses_up_to_step(exit_.step)
+        yield from self._losses_at_port(
+            exit_.bridge, exit_.port, exit_.step, self._network(exit_), side="dst"
+        )
+        yield from self._losses_at_next_hop(exit_)
 
-    def _up_to_step(self, last: int) -> Iterator[Loss]:
+    def _losses_up_to_step(self, last: int) -> Iterator[Loss]:
         source = self._source
         walk = self._walk
-        yield from self._at_port(source.bridge, source.port, -1, source.network, side="src")
+        yield from self._losses_at_port(
+            source.bridge, source.port, _BEFORE_FIRST_STEP, source.network, side="src"
+        )
         new_nat_steps = {
             translation.step: translation for translation in walk.translations if translation.is_new
         }
@@ -98,28 +106,34 @@ class Losses:
                 exit_, bridge, port = crossing
                 network = self._network(exit_)
                 losses = chain(
-                    self._at_port(exit_.bridge, exit_.port, exit_.step, network, self._host(bridge)),
-                    self._at_port(bridge, port, exit_.step, network, self._host(exit_.bridge)),
+                    self._losses_at_port(
+                        exit_.bridge, exit_.port, exit_.step, network, peer=self._host(bridge)
+                    ),
+                    self._losses_at_port(bridge, port, exit_.step, network, peer=self._host(exit_.bridge)),
                 )
                 yield from (loss._replace(far_bridge=bridge) for loss in losses)
             if step in new_nat_steps:
-                yield from self._at_nat(step)
-                yield from self._at_failed_target(step, *new_nat_steps[step].after)
+                yield from self._losses_at_nat(step)
+                target_address, target_port = new_nat_steps[step].after
+                yield from self._losses_at_failed_target(step, target_address, target_port)
 
-    def _at_port(
+    def _losses_at_port(
         self, bridge: str, port: int, step: int, network: str, peer: str = "", side: str | None = None
     ) -> Iterator[Loss]:
-        """Yield the losses at a port. `side` is 'src' for the sender's port, and 'dst' for the receiver's."""
+        """Yield the losses at a port. `side` is 'src' for the sender's port, and 'dst' for the receiver's.
+
+        `peer` is the host at the other end if the port leads to another bridge.
+        """
         name = self._hosts.names.port_names.get((bridge, port), "")
         blocks = (
             block
             for block in self._faults(bridge).at_port.get((bridge, name), ())
             if not (block.blockage.spares_dhcp and side == self._dhcp_client)
         )
-        for fault in self._matching(blocks, network, peer):
-            yield Loss(fault, step, self._port_words(bridge, port, name))
+        for fault in self._matching_faults(blocks, network, peer):
+            yield Loss(fault, step, self._describe_port(bridge, port, name))
 
-    def _port_words(self, bridge: str, port: int, device: str) -> str:
+    def _describe_port(self, bridge: str, port: int, device: str) -> str:
         """Describe a port for the user, for example 'at the port that connects web1:eth0 to bridge br0'.
 
         The text avoids generated device names, because they mean little to the user.
@@ -129,13 +143,13 @@ class Losses:
             return f"in the tunnel between bridges {bridge} and {names.tunnels[bridge, port]}"
         if (bridge, port) in names.services:
             return f"at the port of the DHCP and DNS service on bridge {bridge}"
-        end = names.behind.get((bridge, port))
+        end = names.port_peers.get((bridge, port))
         node = self._source.topology.nodes.get(end or "")
         if end is None or (isinstance(node, Uplink) and device in node.interfaces):
             return f"at port {device} of bridge {bridge}"
         return f"at the port that connects {end} to bridge {bridge}"
 
-    def _at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
+    def _losses_at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
         blocks = self._faults(exit_.bridge).at_next_hop
         address = self._next_hop(exit_) if blocks else ""
         port = exit_.bridge, self._hosts.names.port_names.get((exit_.bridge, exit_.port), "")
@@ -146,24 +160,25 @@ class Losses:
             and ip_address(block.blockage.next_hop) == ip_address(address)
             and (not block.blockage.port or (block.blockage.bridge, block.blockage.port) == port)
         )
-        for fault in self._matching(at_address, self._network(exit_)):
+        for fault in self._matching_faults(at_address, self._network(exit_)):
             yield Loss(fault, exit_.step, f"while the packet travels to next hop {address}")
 
     def _next_hop(self, exit_: Exit) -> str:
         """Return the packet's next hop address. Without a next hop, return its destination address."""
         for step in reversed(self._walk.way_to(exit_.step)):
-            cause = self._owner(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
+            cause = self._owner_and_rule(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
             if cause is not None:
                 owner, rule = cause
                 section, name = split_entity(owner.entity)
                 router = self._source.topology.routers.get(name) if section == "routers" else None
+                # Static routes have the rule numbers from 1 on. The numbers of NAT rules are higher.
                 if router is not None and 0 < rule <= min(len(router.routes), FLOATING_RULE):
                     return router.routes[rule - 1].via
                 break
         return exit_.destination
 
-    def _at_nat(self, step: int) -> Iterator[Loss]:
-        cause = self._owner(step)
+    def _losses_at_nat(self, step: int) -> Iterator[Loss]:
+        cause = self._owner_and_rule(step)
         if cause is None:
             return
         owner, rule = cause
@@ -174,20 +189,22 @@ class Losses:
         router_blocks = (
             block for block in blocks if block.blockage.nat_router == router and not block.blockage.forward
         )
-        for fault in self._matching(router_blocks, self._source.network):
+        for fault in self._matching_faults(router_blocks, self._source.network):
             yield Loss(fault, step, f"in the source NAT of router {router}")
 
-    def _at_failed_target(self, step: int, address: str, port: str) -> Iterator[Loss]:
+    def _losses_at_failed_target(self, step: int, address: str, port: str) -> Iterator[Loss]:
         """Yield a loss if a port forward selects a failed target, as it does if all targets have failed."""
-        cause = self._owner(step)
+        cause = self._owner_and_rule(step)
         faults = self._faults(self._walk.steps[step].bridge)
         if cause is None:
             return
-        for fault, blockage in faults.failed_targets(*cause):
+        owner, rule = cause
+        for fault, blockage in faults.failed_targets(owner, rule):
             if blockage.target in (address, f"{address}:{port}"):
                 yield Loss(fault, step, f"or answered with an error at {address}:{port}")
 
-    def _matching(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:
+    def _matching_faults(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:
+        """Yield the faults that affect this packet. A blockage's empty or zero fields match any packet."""
         for fault, blockage in blocks:
             if (
                 (blockage.port or fault.topology in ("", self._source.topology.name))
@@ -198,7 +215,7 @@ class Losses:
             ):
                 yield fault
 
-    def _owner(self, step: int) -> tuple[Owner, int] | None:
+    def _owner_and_rule(self, step: int) -> tuple[Owner, int] | None:
         return cookies.resolve(self._walk.steps[step].cookie, self._hosts.owners)
 
     def _network(self, exit_: Exit) -> str:

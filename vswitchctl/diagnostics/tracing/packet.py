@@ -47,6 +47,9 @@ _DHCP_PORTS = (("68", "67"), ("546", "547"))
 _WITHOUT_ADDRESS = ("0.0.0.0", "255.255.255.255")  # noqa: S104
 """An IPv4 client without a lease sends from the first address, and receives at the second."""
 
+_ICMP_ERROR_TYPES = ("3", "4", "5", "11", "12")
+_ICMPV6_ERROR_TYPES = ("1", "2", "3", "4")
+
 
 @dataclass(frozen=True)
 class Packet:
@@ -93,9 +96,9 @@ class Packet:
     @property
     def has_answer(self) -> bool:
         """Check whether the packet expects a reply, as TCP, UDP, SCTP and echo requests do."""
-        kind = self.fields.get("icmp_type") or self.fields.get("icmpv6_type")
+        icmp_type = self.fields.get("icmp_type") or self.fields.get("icmpv6_type")
         # 8 and 128 are the types of an echo request.
-        return self.connection is not None and kind in (None, "8", "128")
+        return self.connection is not None and icmp_type in (None, "8", "128")
 
     @property
     def is_error(self) -> bool:
@@ -104,9 +107,9 @@ class Packet:
         For an ICMP error, conntrack looks up the original packet that the error contains.
         """
         fields = self.fields
-        if "icmp" in fields and fields.get("icmp_type") in ("3", "4", "5", "11", "12"):
+        if "icmp" in fields and fields.get("icmp_type") in _ICMP_ERROR_TYPES:
             return True
-        return "icmp6" in fields and fields.get("icmpv6_type") in ("1", "2", "3", "4")
+        return "icmp6" in fields and fields.get("icmpv6_type") in _ICMPV6_ERROR_TYPES
 
     @property
     def connection(self) -> Connection | None:
@@ -128,7 +131,7 @@ class Packet:
             second = fields.get(f"{word}_dst", "0")
         source = fields.get("nw_src") or fields.get("ipv6_src", "")
         destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
-        return protocol, source, destination, first, second
+        return Connection(protocol, source, destination, source_port=first, destination_port=second)
 
 
 def _opposite_field(name: str) -> str:
@@ -159,7 +162,8 @@ def group_mac(source: Sender, address: str) -> str:
         else:
             mac = (0x3333 << 32) | (int(group) & 0xFFFFFFFF)
         return mac.to_bytes(6).hex(":")
-    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(own).network for own in source.own))
+    # The broadcast address of 0.0.0.0/0 is 255.255.255.255. A /31 or a /32 has none (RFC 3021).
+    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(cidr).network for cidr in source.ip_interfaces))
     with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
     return BROADCAST if any(group == subnet.broadcast_address for subnet in with_broadcast) else ""
 
@@ -187,7 +191,7 @@ def next_mac(source: Sender, address: str, to: Sender | None) -> str:
         return _neighbour_mac(source, address, to)
     for end, interface in source.topology.endpoints().items():
         if interface.network == source.network and any(
-            ip_interface(own).ip == ip_address(via) for own in interface.ip
+            ip_interface(cidr).ip == ip_address(via) for cidr in interface.ip
         ):
             return source.topology.endpoint_mac(end)
     return _neighbour_mac(source, via, None)
@@ -198,17 +202,20 @@ def _static_next_hop(source: Sender, address: str) -> str:
     node = source.topology.nodes.get(split_end(source.end).node)
     if not address or not isinstance(node, Namespace):
         return ""
-    routes = [(ip_interface(own).network, "") for own in source.own]
+    # The sender's own subnets count as routes without a next hop.
+    routes = [(ip_interface(cidr).network, "") for cidr in source.ip_interfaces]
     routes += [
         (ip_network(route.to), route.via) for route in node.routes if _is_in_own_subnet(source, route.via)
     ]
-    matching = [(prefix.prefixlen, via) for prefix, via in routes if ip_address(address) in prefix]
-    _, next_hop = max(matching, key=lambda route: route[0], default=(0, ""))
-    return next_hop
+    next_hop_by_length: dict[int, str] = {}
+    for prefix, via in routes:
+        if ip_address(address) in prefix:
+            next_hop_by_length.setdefault(prefix.prefixlen, via)
+    return next_hop_by_length[max(next_hop_by_length)] if next_hop_by_length else ""
 
 
 def _is_in_own_subnet(endpoint: Sender, address: str) -> bool:
-    return any(ip_address(address) in ip_interface(own).network for own in endpoint.own)
+    return any(ip_address(address) in ip_interface(cidr).network for cidr in endpoint.ip_interfaces)
 
 
 def _service_mac(source: Sender, address: str) -> str:
@@ -228,9 +235,9 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     translated = address and outer_owner(topology, address) is not None
     if translated and network in group_routers_by_outside_network(topology):
         return topology.gateway_mac(network)
-    local = address and _is_in_own_subnet(source, address)
-    gateway = network in router_of(topology) and address in topology.networks[network].gateway
-    if to is None and local and not gateway:
+    is_on_link = address and _is_in_own_subnet(source, address)
+    is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
+    if to is None and is_on_link and not is_gateway:
         holders = possible_holders(topology, network, address)
         if holders:
             raise UserError(
@@ -249,9 +256,10 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     if to is not None and to.topology.name == topology.name and to.network == network and not translated:
         return to.mac
     if network in router_of(topology) and any(
-        is_routed(topology.networks[network], own_address) for own_address in source.own
+        is_routed(topology.networks[network], cidr) for cidr in source.ip_interfaces
     ):
         return topology.gateway_mac(network)
+    # No router serves the sender, but an endpoint such as a firewall VM may have the gateway address.
     for end, interface in topology.endpoints().items():
         gateways = topology.networks[network].gateway
         if interface.network == network and any(str(ip_interface(ip).ip) in gateways for ip in interface.ip):
@@ -319,7 +327,10 @@ def _header_order(name: str) -> int:
 def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
     if not source.is_end:
         return _build_outside_headers(request, headers, source, to)
-    if request.protocol == "any" or (protocol_word(headers) in ("", "arp") and "dl_type" in headers):
+    is_plain_frame = request.protocol == "any" or (
+        protocol_word(headers) in ("", "arp") and "dl_type" in headers
+    )
+    if is_plain_frame:
         return _build_frame_headers(request, headers, source, to)
     if protocol_word(headers) == "arp":
         sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
@@ -352,11 +363,11 @@ def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, end
     `ends` holds the source and destination IP addresses. A protocol in `headers` overrides the protocol in
     `request`.
     """
-    kind = "nw" if version == 4 else "ipv6"
+    field_prefix = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
     if word in ("", "ip", "ipv6"):
         word = keyword_for_ip_version("ip" if "nw_proto" in headers else request.protocol, version)
-    fields = {word: "", "nw_ttl": TTL, **{f"{kind}_{end}": text for end, text in ends.items()}}
+    fields = {word: "", "nw_ttl": TTL, **{f"{field_prefix}_{end}": text for end, text in ends.items()}}
     if word in _ECHO:
         fields |= _ECHO[word]
     protocol = word.removesuffix("6")
@@ -380,13 +391,17 @@ def _choose_addresses(
 ) -> tuple[int, str, str]:
     """Choose the IP version, the source address and the destination address of the packet."""
     family = request.version or _infer_ip_version(headers)
-    for version, kind in ((4, "nw"), (6, "ipv6")):
+    for version, field_prefix in ((4, "nw"), (6, "ipv6")):
         if family not in (None, version):
             continue
-        sources = [headers[f"{kind}_src"]] if f"{kind}_src" in headers else source.addresses(version)
+        sources = (
+            [headers[f"{field_prefix}_src"]]
+            if f"{field_prefix}_src" in headers
+            else source.addresses(version)
+        )
         destination = address_of(request.to)
-        if f"{kind}_dst" in headers:
-            peers = [headers[f"{kind}_dst"]]
+        if f"{field_prefix}_dst" in headers:
+            peers = [headers[f"{field_prefix}_dst"]]
         elif destination:
             peers = [destination]
         elif to is not None:
@@ -432,10 +447,10 @@ def _build_outside_headers(
     fields = {"dl_src": OUTSIDE_MAC}
     if "dl_type" not in headers and protocol_word(headers) != "arp":
         version = request.version or _infer_ip_version(headers) or 4
-        kind = "nw" if version == 4 else "ipv6"
+        field_prefix = "nw" if version == 4 else "ipv6"
         addresses = to.addresses(version) if to is not None else []
-        peer = headers.get(f"{kind}_dst") or address_of(request.to) or next(iter(addresses), "")
-        if f"{kind}_src" not in headers:
+        peer = headers.get(f"{field_prefix}_dst") or address_of(request.to) or next(iter(addresses), "")
+        if f"{field_prefix}_src" not in headers:
             raise UserError(
                 "the packet needs a source IP address",
                 "specify the source address, for example: --packet ip_src=198.51.100.1",
@@ -445,9 +460,11 @@ def _build_outside_headers(
                 "the packet needs a destination IP address",
                 "specify a destination endpoint that has an IP address, or set ip_dst in --packet",
             )
-        fields |= _build_ip_headers(request, headers, version, {"src": headers[f"{kind}_src"], "dst": peer})
+        fields |= _build_ip_headers(
+            request, headers, version, {"src": headers[f"{field_prefix}_src"], "dst": peer}
+        )
         headers = _without_ip(headers)
-    translated = outer_owner(source.topology, fields.get("nw_dst", "::")) is not None
+    translated = outer_owner(source.topology, fields.get("nw_dst", "::")) is not None  # NAT is IPv4 only.
     tag = {} if "dl_vlan" in headers else _ingress_vlan_header(source, to, translated)
     if "dl_dst" not in headers:
         fields["dl_dst"] = _entry_mac(with_vlan_network(source, tag | headers), to)
@@ -472,13 +489,14 @@ def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) ->
     """
     node = source.topology.nodes.get(source.end)
     if isinstance(node, Uplink):
-        outer = group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
-        if translated and outer:
-            return {"dl_vlan": str(node.trunk[min(outer)])}
+        outside_networks = group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
+        if translated and outside_networks:
+            return {"dl_vlan": str(node.trunk[min(outside_networks)])}
         if to is not None and to.network in node.trunk:
             return {"dl_vlan": str(node.trunk[to.network])}
         if node.network is None:
             return {"dl_vlan": str(_only_tag(source.end, node))}
+    # On a link between two bridges, a frame carries the internal tag of its network.
     if to is not None and Section.LINKS.has(source.entity):
         return {"dl_vlan": str(to.stored.tags[to.network])}
     return {}

@@ -259,7 +259,7 @@ class Walker:
         step = self._walk.steps[last]
         fields = headers(traced.final)
         port = self._walk.register(OUT_PORT, last)
-        uplink = self._names.behind.get((step.bridge, port))
+        uplink = self._names.port_peers.get((step.bridge, port))
         if uplink is None or not cookies.is_ours(step.cookie):
             return False
         self._walk.unresolved.append(f"next hop {unresolved_address(self._walk, last, fields)}")
@@ -315,7 +315,7 @@ class Walker:
         """Follow the packet out of a port. Return False if nothing is connected to the port."""
         port = output.bridge, output.port
         self._walk.outputs[offset + output.step] = output
-        end = self._names.behind.get(port) or self._names.services.get(port)
+        end = self._names.port_peers.get(port) or self._names.services.get(port)
         if end is None:
             step = traced.steps[output.step]
             if step.bridge in self._names.bridges and not cookies.is_ours(step.cookie):
@@ -365,7 +365,7 @@ class Walker:
         for bridge, peer_uplink in receivers:
             self._names = self._cross(bridge)
             has_receiver = True
-            for (port_bridge, port), end in self._names.behind.items():
+            for (port_bridge, port), end in self._names.port_peers.items():
                 if port_bridge != bridge or end != peer_uplink:
                     continue
                 tag = hex(0 if output.vid is None else VID_PRESENT | output.vid)

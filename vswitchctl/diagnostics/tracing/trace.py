@@ -58,6 +58,8 @@ from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
+_ANY_RECEIVER = Destination(frozenset(), anything=True)
+
 
 class TraceService:
     """A thread-safe service that computes the path that a packet would take.
@@ -100,7 +102,7 @@ class TraceService:
         headers = parse_headers(request.packet)
         named_ends = [text for text in (request.source, request.to) if text and not address_of(text)]
         hosts.read_faults(*named_ends)
-        hosts.meet(request.source)
+        hosts.load_host_of(request.source)
         entry = find_entry(hosts.names, request.source, headers.pop("in_port", ""))
         refuse_controlled(entry)
         source = with_vlan_network(entry, headers)
@@ -114,34 +116,38 @@ class TraceService:
         return view.model_copy(update={"sentence": f"{name} resolves to {address}; {view.sentence}"})
 
     def _trace_from(self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> TraceView:
+        """Trace the packet from a known sender. If it is delivered and expects a reply, trace that too."""
         if source.is_end:
-            for service in _services():
+            for service in _traced_services():
                 request, headers = service.complete_request(request, headers, source.mac)
         to = _find_destination(hosts, source, request, headers)
         holders = _find_virtual_ip_holders(hosts, source, request.to)
         if holders:
-            to = None
+            to = None  # Only the trace can show which endpoint holds the virtual IP now.
         packet = first_packet(request, headers, source, to)
         if request.to is not None and to is not None and source.via and source.via == to.via:
             return add_firewall_warning(
                 _describe_linux_bridge_delivery(source, to, packet), source, to, self._loop.host
             )
-        goal = Destination(frozenset(), anything=True) if request.to is None else _build_goal(source, to)
-        if holders:
-            goal = Destination(holders, end=True, floating=request.to or "")
         is_group = bool(group_mac(source, address_of(request.to)))
         if is_group:
-            goal = Destination(frozenset(), anything=True)
+            goal = _ANY_RECEIVER
+        elif holders:
+            goal = Destination(holders, end=True, floating=request.to or "")
+        else:
+            goal = _ANY_RECEIVER if request.to is None else _build_goal(source, to)
         name = (request.to or "") if to is None else to.end
         forth, walk = _trace_direction(
-            hosts, packet, source, name, goal, told=_parse_given_connection(request, packet)
+            hosts, packet, source, name, goal, given_connection=_parse_given_connection(request, packet)
         )
-        for service in _services():
+        for service in _traced_services():
             if forth.verdict == "delivered" and forth.reached == (service.endpoint(source.network),):
                 return _trace_service_reply(service, hosts, packet, source, name, forth, walk)
         if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED_HOST_MAC:
             forth = _describe_undeclared_destination(forth, source, name)
-        if (goal.anything and not is_group) or goal.floating or _outer_endpoint(walk, source, name):
+        is_unnamed_unicast = goal.anything and not is_group
+        if is_unnamed_unicast or goal.floating or _endpoint_reached_through_nat(walk, source, name):
+            # The request did not identify the receiver, so take it from the trace.
             to = _find_receiver(hosts.names, source, walk, to)
         if forth.verdict != "delivered" or to is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
@@ -169,13 +175,13 @@ class TraceService:
     ) -> TraceView:
         """Trace a packet again as the exit host sends it to a router, with new addresses."""
         name = f"{origin.topology.name}/{uplink}"
-        hosts.meet(name)
-        kept = {
+        hosts.load_host_of(name)
+        inward_headers = {
             key: value for key, value in headers.items() if not key.startswith(("dl_", "nw_dst", "ipv6_dst"))
         }
-        kept["ipv6_src" if ":" in to else "nw_src"] = sender
+        inward_headers["ipv6_src" if ":" in to else "nw_src"] = sender
         return self._trace_from(
-            hosts, find_entry(hosts.names, name), request.model_copy(update={"to": to}), kept
+            hosts, find_entry(hosts.names, name), request.model_copy(update={"to": to}), inward_headers
         )
 
 
@@ -192,7 +198,7 @@ def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
     )
 
 
-def _services() -> list[TracedService]:
+def _traced_services() -> list[TracedService]:
     return [service for hooks in load_hooks(TraceHooks).values() for service in hooks.services]
 
 
@@ -201,7 +207,7 @@ def _trace_service_reply(
 ) -> TraceView:
     """Complete the trace of a packet that reaches a service such as DHCP, and trace any reply."""
     sentence = service.explain_refusal(source.network, packet.fields)
-    served = not sentence
+    served = not sentence  # The explanation is empty if the service accepts the packet.
     if not served:
         refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
         stages = (*forth.stages[:-1], refusal)
@@ -212,9 +218,11 @@ def _trace_service_reply(
     exit_ = walk.exits[end][0]
     entity = Section.NETWORKS.id(source.network)
     server = Sender(source.stored, end, exit_.bridge, exit_.port, entity=entity, inside=source.network)
-    fields = packet.turned(source, "").fields
+    fields = packet.turned(source, to_mac="").fields
     fields |= service.reply_addresses(source.topology, source.network, packet.fields)
-    reply, _ = _trace_direction(hosts, Packet(fields), server, source.end, _build_goal(server, source), walk)
+    reply, _ = _trace_direction(
+        hosts, Packet(fields), server, source.end, _build_goal(server, source), request_walk=walk
+    )
     return _with_reply(source, to, forth, reply)
 
 
@@ -251,11 +259,10 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
     if walk.translations:
         packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
     connection = packet.connection
-    address = ""
-    if connection is not None:
-        _, address, _, _, _ = connection
-    answer = packet.turned(to, reply_destination_mac(to, address, source, packet))
-    return _trace_direction(hosts, answer, to, source.end, _build_goal(to, source), walk)[0]
+    client_address = "" if connection is None else connection.source
+    answer = packet.turned(to, reply_destination_mac(to, client_address, source, packet))
+    reply, _ = _trace_direction(hosts, answer, to, source.end, _build_goal(to, source), request_walk=walk)
+    return reply
 
 
 def _trace_direction(
@@ -264,12 +271,12 @@ def _trace_direction(
     source: Sender,
     to: str,
     goal: Destination,
-    answered: Walk | None = None,
-    told: GivenConnection | None = None,
+    request_walk: Walk | None = None,
+    given_connection: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
     """Trace a packet in one direction. Return a readable report and the raw trace steps.
 
-    If the packet is a reply, `answered` holds the trace of the request.
+    If the packet is a reply, `request_walk` holds the trace of the request.
     """
     stopped_hosts: list[HostDown] = []
 
@@ -280,9 +287,17 @@ def _trace_direction(
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
-    zone_states = reply_states(answered) if answered else {}
-    translations = answered.translations if answered else ()
-    walker = Walker(hosts.appctl, hosts.names, packet, zone_states, told, cross, translations)
+    zone_states = reply_states(request_walk) if request_walk else {}
+    translations = request_walk.translations if request_walk else ()
+    walker = Walker(
+        hosts.appctl,
+        hosts.names,
+        packet,
+        zone_states,
+        given_connection,
+        cross=cross,
+        translations=translations,
+    )
     walk = walker.from_port(source.bridge, source.port)
     if walk.is_cut_off and walk.reached.keys().isdisjoint(goal.wanted):
         raise TraceCutOff
@@ -290,19 +305,21 @@ def _trace_direction(
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
     if _has_changed_network(walk, source):
-        goal = goal._replace(apart="")
-    losses = Losses(hosts, source, walk, packet.size, packet.ip_version, packet.dhcp_client)
+        goal = goal._replace(apart="")  # The two networks are not isolated after all.
+    losses = Losses(
+        hosts, source, walk, size=packet.size, ip_version=packet.ip_version, dhcp_client=packet.dhcp_client
+    )
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
         raise stopped_hosts[0]
     remote_bridges = set(hosts.names.tunnels.values())
     arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
     ends = tuple(end for end in arrived if end not in remote_bridges)
-    reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
+    last_step = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
     if decision.loss is not None:
-        reached = decision.loss.step
+        last_step = decision.loss.step
     shown_steps = (
-        walk.way_to(reached) if reached is not None else _find_deciding_branch(walk, decision.decided)
+        walk.way_to(last_step) if last_step is not None else _find_deciding_branch(walk, decision.decided)
     )
     stages = build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends)
     way = Way(
@@ -330,6 +347,7 @@ def _has_changed_network(walk: Walk, source: Sender) -> bool:
         return True
     if source.network and not walk.translations:
         return False
+    # Only a packet that is about to be delivered to an endpoint passes the table of inbound ACLs.
     return any(step.table == ACL_TO.id for step in walk.steps)
 
 
@@ -339,9 +357,9 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     For example, the packet may have to reach an uplink or the next hop of a route. The result also includes a
     display name for the destination.
     """
-    if any(service.endpoint(source.network) in walk.reached for service in _services()):
-        return Destination(frozenset(), anything=True), address
-    end = _outer_endpoint(walk, source, address)
+    if any(service.endpoint(source.network) in walk.reached for service in _traced_services()):
+        return _ANY_RECEIVER, address
+    end = _endpoint_reached_through_nat(walk, source, address)
     if end:
         return Destination(frozenset({end})), end
     routed = any(step.table == ROUTE.id for step in walk.steps)
@@ -353,7 +371,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     return goal, address
 
 
-def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
+def _endpoint_reached_through_nat(walk: Walk, source: Sender, address: str) -> str:
     """Return the endpoint with IP address `address` if the packet reached it through NAT, or ''."""
     if not walk.translations:
         return ""
@@ -406,18 +424,18 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
     return GivenConnection(state, opened, packet.is_error)
 
 
-def _find_receiver(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
+def _find_receiver(names: HostNames, source: Sender, walk: Walk, intended: Sender | None) -> Sender | None:
     """Return the endpoint that received the packet, or None unless there is exactly one receiver.
 
-    `otherwise` is the intended destination. A trace cannot see inside a Linux bridge, so reaching the
-    destination's Linux bridge counts as reaching the destination.
+    A trace cannot see inside a Linux bridge, so reaching the
+    Linux bridge of the `intended` destination counts as reaching that destination.
     """
     if len(walk.reached) != 1:
         return None
     (end,) = walk.reached
     if end in source.topology.endpoints():
         return find_sender(names, f"{source.topology.name}/{end}")
-    return otherwise if otherwise is not None and otherwise.via == end else None
+    return intended if intended is not None and intended.via == end else None
 
 
 def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
@@ -431,12 +449,12 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
     except ValueError:
         if request.to is None:
             return None
-        hosts.meet(text)
+        hosts.load_host_of(text)
         return find_sender(hosts.names, text)
-    inner = find_traced_target(hosts, source, address, request, headers)
-    if inner is not None:
-        hosts.meet(inner)
-        return find_sender(hosts.names, inner)
+    nat_target = find_traced_target(hosts, source, address, request, headers)
+    if nat_target is not None:
+        hosts.load_host_of(nat_target)
+        return find_sender(hosts.names, nat_target)
     version = ip_address(address).version
     topology = source.topology
     routers = router_of(source.topology)
@@ -451,7 +469,7 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
             is_on_link = network == source.network and version == 6
             link_local = [link_local_address(topology.endpoint_mac(end))] if is_on_link else []
             if address in _addresses((*interface.ip, *link_local), version):
-                hosts.meet(f"{topology.name}/{end}")
+                hosts.load_host_of(f"{topology.name}/{end}")
                 with suppress(UserError):  # Skip an endpoint that is currently disconnected.
                     return find_sender(hosts.names, f"{topology.name}/{end}")
     return None
@@ -475,7 +493,7 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
                 receiver = end
                 # If the lookup fails, for example because a host is down, use the endpoint's own name.
                 with suppress(UserError, Unreachable):
-                    hosts.meet(f"{topology.name}/{end}")
+                    hosts.load_host_of(f"{topology.name}/{end}")
                     receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end
                 holders.add(receiver)
     return frozenset(holders)

@@ -18,15 +18,15 @@ TraceGenerator = Generator[Command, str, R]
 
 
 def trace_in_batches(
-    following: Iterable[TraceGenerator[R]],
-    many: Callable[[Sequence[Command]], list[str | UserError]],
-    refused: Callable[[UserError], None],
+    traces: Iterable[TraceGenerator[R]],
+    run_commands: Callable[[Sequence[Command]], list[str | UserError]],
+    on_error: Callable[[UserError], None],
 ) -> Iterator[R | None]:
     """Run packet traces concurrently, and send their ovs-vswitchd commands in batches.
 
     Yield the result of each trace, or None for a trace that raised UserError.
     """
-    waiting = iter(following)
+    waiting = iter(traces)
     active: list[tuple[TraceGenerator[R], Command]] = []
     has_more = True
     while has_more or active:
@@ -34,41 +34,41 @@ def trace_in_batches(
             trace = next(waiting, None)
             has_more = trace is not None
             if trace is not None:
-                yield from _start_trace(trace, active, refused)
+                yield from _start_trace(trace, active, on_error)
         if not active:
             break
-        answers = many([command for _, command in active])
+        answers = run_commands([command for _, command in active])
         running = active
         active = []
         for (trace, _), answer in zip(running, answers, strict=True):
-            yield from _resume_trace(trace, answer, active, refused)
+            yield from _resume_trace(trace, answer, active, on_error)
 
 
 def _start_trace(
-    following: TraceGenerator[R],
+    trace: TraceGenerator[R],
     active: list[tuple[TraceGenerator[R], Command]],
-    refused: Callable[[UserError], None],
+    on_error: Callable[[UserError], None],
 ) -> Iterator[R | None]:
     try:
-        active.append((following, next(following)))
+        active.append((trace, next(trace)))
     except StopIteration as end:
         yield end.value
     except UserError as error:
-        refused(error)
+        on_error(error)
         yield None
 
 
 def _resume_trace(
-    following: TraceGenerator[R],
+    trace: TraceGenerator[R],
     answer: str | UserError,
     active: list[tuple[TraceGenerator[R], Command]],
-    refused: Callable[[UserError], None],
+    on_error: Callable[[UserError], None],
 ) -> Iterator[R | None]:
     try:
-        command = following.throw(answer) if isinstance(answer, UserError) else following.send(answer)
-        active.append((following, command))
+        command = trace.throw(answer) if isinstance(answer, UserError) else trace.send(answer)
+        active.append((trace, command))
     except StopIteration as end:
         yield end.value
     except UserError as error:
-        refused(error)
+        on_error(error)
         yield None

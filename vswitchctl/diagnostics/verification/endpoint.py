@@ -10,7 +10,11 @@ from vswitchctl.diagnostics.verification.assertions.stations import Station
 
 
 class Endpoint(NamedTuple):
-    """A declared interface, which is the only member of its party."""
+    """A declared interface.
+
+    `station` and `party` describe it for the evaluation of ACLs and routes. A party is a group of interfaces
+    that are treated alike, and here it has only this member. `primary` and `link_local` are IP addresses.
+    """
 
     end: str
     node: str

@@ -61,9 +61,10 @@ class Switches:
             node: place or stored.home for node, place in placement(stored.topology).items()
         }
         self._unavailable: dict[str, HostUnavailable] = {}
-        nodes = {place: node for node, place in self._host_by_node.items()}
+        # Any one node of a host is enough to load that host.
+        node_by_host = {place: node for node, place in self._host_by_node.items()}
         with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
-            list(threads.map(partial(self._load_host, stored), nodes, nodes.values()))
+            list(threads.map(partial(self._load_host, stored), node_by_host, node_by_host.values()))
         names = hosts.names
         unavailable_nodes = {node for node, place in self._host_by_node.items() if place in self._unavailable}
         bridges = {name: spec for name, spec in names.bridges.items() if name not in unavailable_nodes}
@@ -89,9 +90,9 @@ class Switches:
 
         Return the names of all known bridges and ports. Raise HostUnavailable if the host cannot be queried.
         """
-        silent = self._unavailable.get(self._host_by_node.get(node, ""))
-        if silent is not None:
-            raise silent
+        error = self._unavailable.get(self._host_by_node.get(node, ""))
+        if error is not None:
+            raise error
         return self.names
 
     def many(self, commands: Sequence[Command]) -> list[str | UserError]:
@@ -99,19 +100,19 @@ class Switches:
 
         Raise Unreachable if the local switch does not reply.
         """
-        numbers = defaultdict[str, list[int]](list)
-        for number, (_, bridge, *_) in enumerate(commands):
-            numbers[self._hosts.host_of(bridge)].append(number)
+        indexes_by_host = defaultdict[str, list[int]](list)
+        for index, (_, bridge, *_) in enumerate(commands):
+            indexes_by_host[self._hosts.host_of(bridge)].append(index)
         with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
-            batches = [[commands[number] for number in indexes] for indexes in numbers.values()]
-            replies = list(threads.map(self._run_on_host, numbers, batches))
+            batches = [[commands[index] for index in indexes] for indexes in indexes_by_host.values()]
+            replies = list(threads.map(self._run_on_host, indexes_by_host, batches))
         answers: dict[int, str | UserError] = {}
-        for indexes, texts in zip(numbers.values(), replies, strict=True):
+        for indexes, texts in zip(indexes_by_host.values(), replies, strict=True):
             answers.update(zip(indexes, texts, strict=True))
-        return [answers[number] for number in range(len(commands))]
+        return [answers[index] for index in range(len(commands))]
 
     def _run_on_host(self, host: str, commands: Sequence[Command]) -> list[str | UserError]:
-        if not host:
+        if not host:  # The empty name stands for this host.
             stopped = self._unavailable.get(self.names.host)
             return self._commands.many(commands) if stopped is None else [stopped] * len(commands)
         if host not in self._unavailable:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import permutations
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
@@ -29,30 +29,39 @@ TenantPair = tuple[str, str]
 UNDECIDED_WAY = "it is undecided whether an outside system passes packets between their routers or uplinks"
 
 
+class _OuterWay(NamedTuple):
+    """A way from one tenant to another through the outside of a router, which may be only a possibility."""
+
+    tenant: str
+    other_tenant: str
+    is_certain: bool
+
+
 @dataclass
 class Isolation:
     """Checks every packet that the `verify` command traces for leaks between tenants."""
 
     stored: Stored
-    implied: Expectations
+    expectations: Expectations
     judge: Judge
-    _followed: dict[str, int] = field(default_factory=dict)
-    _lost: dict[str, int] = field(default_factory=dict)
-    _tried: dict[TenantPair, set[tuple[str, str]]] = field(default_factory=dict)
-    _false: dict[TenantPair, CounterexampleView] = field(default_factory=dict)
-    _asked: list[TenantPair] = field(default_factory=list)
+    _traced_counts: dict[str, int] = field(default_factory=dict)
+    _incomplete_counts: dict[str, int] = field(default_factory=dict)
+    _tested_endpoints: dict[TenantPair, set[tuple[str, str]]] = field(default_factory=dict)
+    _counterexamples: dict[TenantPair, CounterexampleView] = field(default_factory=dict)
+    _reported_pairs: list[TenantPair] = field(default_factory=list)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
         """Select the pairs of tenants for the isolation report.
 
         If the user tests only some endpoints, the report covers only the tenants of those endpoints.
         """
-        is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
-        tenants = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
-        self._asked = [
+        is_complete = len(sources) == len(targets) == len(self.expectations.endpoints)
+        source_tenants = {self.expectations.endpoints[end].tenant for end in sources}
+        target_tenants = {self.expectations.endpoints[end].tenant for end in targets}
+        self._reported_pairs = [
             (a, b)
             for a, b in permutations(self.stored.topology.tenants, 2)
-            if is_complete or (a in tenants[0] and b in tenants[1])
+            if is_complete or (a in source_tenants and b in target_tenants)
         ]
 
     def note(self, source: str, to: str | None, packet: Packet, walk: Walk) -> None:
@@ -60,55 +69,53 @@ class Isolation:
 
         `to` is the endpoint to which the packet was addressed.
         """
-        sender = self.implied.endpoints[source]
-        self._followed[sender.tenant] = self._followed.get(sender.tenant, 0) + 1
+        sender = self.expectations.endpoints[source]
+        self._traced_counts[sender.tenant] = self._traced_counts.get(sender.tenant, 0) + 1
         if (
             to is not None
-            and to in self.implied.endpoints
-            and self.implied.endpoints[to].tenant != sender.tenant
+            and to in self.expectations.endpoints
+            and self.expectations.endpoints[to].tenant != sender.tenant
         ):
-            pair = sender.tenant, self.implied.endpoints[to].tenant
-            self._tried.setdefault(pair, set()).add((source, to))
+            pair = sender.tenant, self.expectations.endpoints[to].tenant
+            self._tested_endpoints.setdefault(pair, set()).add((source, to))
         for reached in sorted(walk.reached):
             network = self._network(reached)
             if network is None:
                 continue
-            pair = sender.tenant, self.stored.topology.networks[network].tenant
-            is_connected = self._routers(sender.network, network) or (
-                walk.translations and (*pair, True) in self._outer_routers
+            reached_tenant = self.stored.topology.networks[network].tenant
+            pair = sender.tenant, reached_tenant
+            is_connected = self._connecting_routers(sender.network, network) or (
+                walk.translations and _OuterWay(*pair, is_certain=True) in self._outer_routers
             )
-            if pair[0] != pair[1] and not is_connected:
-                self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
+            if reached_tenant != sender.tenant and not is_connected:
+                self._counterexamples.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def lose(self, source: str) -> None:
         """Record that a packet could not be traced to its end."""
-        tenant = self.implied.endpoints[source].tenant
-        self._lost[tenant] = self._lost.get(tenant, 0) + 1
+        tenant = self.expectations.endpoints[source].tenant
+        self._incomplete_counts[tenant] = self._incomplete_counts.get(tenant, 0) + 1
 
     def _network(self, end: str) -> str | None:
         """Return the network of an endpoint or of a switch without our flows, or else None."""
-        if end in self.implied.endpoints:
-            return self.implied.endpoints[end].network
+        if end in self.expectations.endpoints:
+            return self.expectations.endpoints[end].network
         return only_network(self.stored.topology.nodes.get(end))
 
-    def _routers(self, network: str, other_tenant: str) -> list[str]:
+    def _connecting_routers(self, network: str, other_network: str) -> list[str]:
         routers = self.stored.topology.routers
         return [
-            name for name, router in routers.items() if {network, other_tenant} <= set(networks_of(router))
+            name for name, router in routers.items() if {network, other_network} <= set(networks_of(router))
         ]
 
     @cached_property
-    def _outer_routers(self) -> Mapping[tuple[str, str, bool], set[str]]:
-        """Return the routers through whose outside a packet of one tenant, or its reply, may reach another.
-
-        The last part of a key says whether the way is certain.
-        """
-        expected = self.implied
+    def _outer_routers(self) -> Mapping[_OuterWay, set[str]]:
+        """Return the routers through whose outside a tenant's packet, or its reply, may reach another."""
+        expected = self.expectations
         routers = router_of(self.stored.topology)
-        found: dict[tuple[str, str, bool], set[str]] = {}
+        routers_by_way: dict[_OuterWay, set[str]] = {}
         for a, b in permutations((members[0] for members in expected.classes), 2):
             names = {routers[end.network] for end in (a, b) if end.network in routers}
-            known = found.get((a.tenant, b.tenant, True))
+            known = routers_by_way.get(_OuterWay(a.tenant, b.tenant, is_certain=True))
             if a.tenant == b.tenant or (known is not None and names <= known):
                 continue
             pair = expected.pair(a.end, b.end)
@@ -119,8 +126,10 @@ class Isolation:
                 is_outer = (may_leave if way.is_relayed else way.targets) and is_linked(a.party, b.party, way)
                 if is_outer and any(passages(a.party, b.party, way)):
                     for tenant, other in permutations((a.tenant, b.tenant)):
-                        found.setdefault((tenant, other, way.is_certain), set()).update(names)
-        return found
+                        routers_by_way.setdefault(_OuterWay(tenant, other, way.is_certain), set()).update(
+                            names
+                        )
+        return routers_by_way
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
         path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
@@ -151,10 +160,11 @@ class Isolation:
         mirrors = group_cross_tenant_mirrors(self.stored.topology)
         collectors = list(find_collecting_endpoints(self.stored.topology))
         views = []
-        for pair in self._asked:
+        for pair in self._reported_pairs:
+            _, receiving_tenant = pair
             copies = [
                 *map(self._describe_mirror, mirrors.get(pair, ())),
-                *(f"{end} is an sFlow collector" for end, tenant in collectors if tenant == pair[1]),
+                *(f"{end} is an sFlow collector" for end, tenant in collectors if tenant == receiving_tenant),
             ]
             views.append(self._view(*pair, exposed, copies, unknown))
         return tuple(views)
@@ -171,13 +181,13 @@ class Isolation:
             name
             for name, router in self.stored.topology.routers.items()
             if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
-        ] or sorted(self._outer_routers.get((tenant, other_tenant, True), ()))
-        if (tenant, other_tenant, False) in self._outer_routers:
+        ] or sorted(self._outer_routers.get(_OuterWay(tenant, other_tenant, is_certain=True), ()))
+        if _OuterWay(tenant, other_tenant, is_certain=False) in self._outer_routers:
             unknown = unknown or UNDECIDED_WAY
-        counterexample = self._false.get((tenant, other_tenant))
-        has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
-        followed = self._followed.get(tenant, 0)
-        unfollowed = self._lost.get(tenant, 0)
+        counterexample = self._counterexamples.get((tenant, other_tenant))
+        has_endpoints = any(endpoint.tenant == tenant for endpoint in self.expectations.endpoints.values())
+        followed = self._traced_counts.get(tenant, 0)
+        unfollowed = self._incomplete_counts.get(tenant, 0)
         is_proven = (followed or not has_endpoints) and not (unfollowed or exposed or unknown)
         status: Literal["holds", "declared", "false", "unproven"] = "holds" if is_proven else "unproven"
         if counterexample:
@@ -194,7 +204,7 @@ class Isolation:
             line=line_of(self.stored, Section.ROUTERS.id(routers[0])) if routers else None,
             mirrors=tuple(mirrors),
             traces=followed,
-            pairs=len(self._tried.get((tenant, other_tenant), ())),
+            pairs=len(self._tested_endpoints.get((tenant, other_tenant), ())),
             lost=unfollowed,
             counterexample=counterexample,
             exposed=exposed,

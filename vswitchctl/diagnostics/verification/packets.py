@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from vswitchctl.diagnostics.tracing.conntrack_entries import Connection
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
 from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, address_text
@@ -42,22 +43,23 @@ ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK, Why.UNDECIDED})
 class SentPacket(Packet):
     """A test packet of any protocol.
 
-    For a less common IP protocol, such as GRE, the field `other` holds the protocol number. Conntrack tracks
-    these protocols without port numbers.
+    For a less common IP protocol, such as GRE, the field `other_protocol` holds the protocol number.
+    Conntrack tracks these protocols without port numbers.
     """
 
-    other: str = ""
+    other_protocol: str = ""
 
     def turned(self, source: Sender, to_mac: str) -> SentPacket:
-        return SentPacket(super().turned(source, to_mac).fields, self.other)
+        return SentPacket(super().turned(source, to_mac).fields, self.other_protocol)
 
     @property
-    def connection(self) -> tuple[str, str, str, str, str] | None:
-        if not self.other:
+    def connection(self) -> Connection | None:
+        if not self.other_protocol:
             return super().connection
         fields = self.fields
         source = fields.get("nw_src") or fields.get("ipv6_src", "")
-        return self.other, source, fields.get("nw_dst") or fields.get("ipv6_dst", ""), "0", "0"
+        destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+        return Connection(self.other_protocol, source, destination, source_port="0", destination_port="0")
 
 
 def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> SentPacket:
@@ -78,9 +80,9 @@ def packet_on(way: Way, service: int, source: Sender, to: Sender, traffic: Traff
 def relayed_packet(packet: SentPacket, way: Way, topology: Topology) -> SentPacket:
     """Return a packet as the exit host passes it to the second router of a way."""
     fields = {"dl_src": OUTSIDE_MAC, "dl_dst": topology.gateway_mac(way.outer_networks[1])}
-    fields["nw_src" if packet.ip_version == 4 else "ipv6_src"] = address_text(
-        (way.seen or way.sources).edges[0]
-    )
+    source_field = "nw_src" if packet.ip_version == 4 else "ipv6_src"
+    visible_sources = way.seen or way.sources
+    fields[source_field] = address_text(visible_sources.edges[0])
     return replace(packet, fields=packet.fields | fields)
 
 
@@ -101,7 +103,8 @@ def _build_packet(
         ports = {f"{word}_src": str(SOURCE_PORT), f"{word}_dst": str(traffic.port)}
         return SentPacket({f"{word}{suffix}": "", **fields, **ports})
     return SentPacket(
-        {"ipv6" if suffix else "ip": "", **fields, "nw_proto": str(traffic.protocol)}, str(traffic.protocol)
+        {"ipv6" if suffix else "ip": "", **fields, "nw_proto": str(traffic.protocol)},
+        other_protocol=str(traffic.protocol),
     )
 
 
@@ -139,21 +142,24 @@ def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
         return way.peer, SOURCE_PORT
     shares = count_shares(len(ends))
     if not way.clients:
+        # Any client will do, so vary the source port until the port forward selects this target.
         return way.peer, FIRST_DYNAMIC_PORT ^ port_offset(way.peer, ends.index(way.end), shares)
     for span in way.clients.pairs():
-        for address in map(address_text, range(*span)[: ADDRESSES_PER_SHARE * shares]):
-            if ends[address_share(address, shares) % len(ends)] == way.end:
+        candidates = range(*span)[: ADDRESSES_PER_SHARE * shares]
+        for address in map(address_text, candidates):
+            selected_end = ends[address_share(address, shares) % len(ends)]
+            if selected_end == way.end:
                 return address, SOURCE_PORT
     raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
 
 
 def is_apart(verdict: Verdict) -> bool:
-    """Check whether not even the first packet has a way inside the topology."""
+    """Check whether two endpoints are isolated, so that even a connection's first packet has no path."""
     return verdict.why in ISOLATION_REASONS and not verdict.back
 
 
 def macs(
-    implied: Expectations, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
+    expectations: Expectations, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
 ) -> Iterator[str]:
     """Yield the destination MAC addresses for the test packets between two endpoints.
 
@@ -163,11 +169,11 @@ def macs(
     topology = source.topology
     gateway = topology.gateway_mac(source.network)
     if not is_apart(verdict):
-        by_gateway = traffic.version and implied.by_gateway(source.end, to.end, traffic.version)
+        by_gateway = traffic.version and expectations.by_gateway(source.end, to.end, traffic.version)
         yield gateway if by_gateway else to.mac
         return
     yield to.mac
-    routed = implied.site.ways.routed_addresses(source.network)
+    routed = expectations.site.ways.routed_addresses(source.network)
     if traffic.version and source.network in router_of(topology) and routed & VERSIONS[traffic.version]:
         yield gateway
 

@@ -126,6 +126,7 @@ class _Exchange:
         with ThreadPoolExecutor(1) as thread:
             # Open the sockets in a temporary thread, so that the caller stays in its network namespace.
             self._sockets = thread.submit(_open_sockets, topology, absent, stack).result()
+        # The last part of a packet socket's address is the MAC address of its device.
         self._macs: dict[str, bytes] = {end: sock.getsockname()[4] for end, sock in self._sockets.items()}
         self._nonce = secrets.token_bytes(12)
         self.heard: set[Pair] = set()

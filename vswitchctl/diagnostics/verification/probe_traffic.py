@@ -53,6 +53,8 @@ _HEADER = struct.Struct("!4s8sI")
 """The header of a probe payload: a magic value, a random ID of the test run, and a probe number."""
 _MAGIC = b"vswt"
 
+_ICMP_HEADER_SIZE = 8
+
 PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
 """The IP protocols that the reachability test supports."""
 
@@ -73,6 +75,21 @@ class ProbeReplies:
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
 
 
+class _Service(NamedTuple):
+    """A protocol and a port to which probes are sent."""
+
+    family: Family
+    protocol: int
+    port: int
+
+
+class _Payload(NamedTuple):
+    """The content of a probe packet. `responder` names the endpoint that sends a TCP or UDP reply."""
+
+    request_number: int
+    responder: str
+
+
 def build_probe_requests(
     topology: Topology, questions: Iterable[tuple[str, str, Traffic]]
 ) -> dict[ProbeRequest, list[str]]:
@@ -83,11 +100,10 @@ def build_probe_requests(
     endpoints = topology.endpoints()
     targets_by_packet: dict[ProbeRequest, list[str]] = {}
     for source, to, traffic in questions:
-        families = {int(v): text for v, text in first_addresses(endpoints[to]).items()}
-        if traffic.version and traffic.version in families:
-            targets_by_packet.setdefault(ProbeRequest(source, families[traffic.version], traffic), []).append(
-                to
-            )
+        addresses = {int(version): text for version, text in first_addresses(endpoints[to]).items()}
+        if traffic.version and traffic.version in addresses:
+            request = ProbeRequest(source, addresses[traffic.version], traffic)
+            targets_by_packet.setdefault(request, []).append(to)
     return targets_by_packet
 
 
@@ -102,6 +118,8 @@ def probe_traffic(
 ) -> ProbeReplies:
     """Send all probe packets concurrently, and return the replies.
 
+    `questions` maps each probe to its targets, and `wanted` maps it to the targets that should reply.
+
     Wait at least `quiet` seconds, or up to `timeout` seconds if expected replies are missing. Endpoints on
     other hosts (`absent`) count as reachable if their address replies to a ping.
 
@@ -113,7 +131,7 @@ def probe_traffic(
         start = time.monotonic()
         while True:
             exchange.round(RETRY_INTERVAL)
-            observed = exchange.heard
+            observed = exchange.replies
             complete = all(
                 observed.answered.get(request, set()).issuperset(ends)
                 for request, ends in wanted.items()
@@ -125,6 +143,12 @@ def probe_traffic(
 
 def _family(traffic: Traffic) -> Family:
     return 4 if traffic.version == 4 else 6
+
+
+def _without_ipv4_header(packet: bytes) -> bytes:
+    """Remove the IP header, which a raw socket delivers for IPv4 but not for IPv6."""
+    header_words = packet[0] & 0xF
+    return packet[header_words * 4 :]
 
 
 def _raise_open_file_limit() -> None:
@@ -144,17 +168,18 @@ class _Exchange:
         absent: Collection[str],
         stack: ExitStack,
     ) -> None:
-        self.heard = ProbeReplies()
+        self.replies = ProbeReplies()
         self._requests = list(questions)
         self._nonce = secrets.token_bytes(8)
-        self._ident = secrets.randbelow(1 << 16)
+        self._echo_identifier = secrets.randbelow(1 << 16)
         self._source_ports = source_ports(topology)
-        self._pinged: dict[int, set[str]] = {}
+        self._ping_receivers: dict[int, set[str]] = {}
         self._absent_targets = [
             {end for end in ends if split_end(end).node in absent} for ends in questions.values()
         ]
-        self._replied: set[int] = set()
+        self._answered_pings: set[int] = set()
         self._senders: dict[tuple[str, int, int], socket.socket] = {}
+        """The key is the endpoint, the IP version, and either UDP or the ICMP type of an echo request."""
         self._unconnected_sockets: dict[int, socket.socket] = {}
         self._stack = stack
         self._selector = stack.enter_context(selectors.DefaultSelector())
@@ -169,9 +194,9 @@ class _Exchange:
                 and (end in targets or any(request.source == end for request in self._requests))
             ):
                 by_node.setdefault(node, []).append(end)
-        ports: list[tuple[Family, int, int]] = sorted(
+        ports = sorted(
             {
-                (_family(request.traffic), request.traffic.protocol, request.traffic.port)
+                _Service(_family(request.traffic), request.traffic.protocol, request.traffic.port)
                 for request in self._requests
             }
         )
@@ -179,7 +204,7 @@ class _Exchange:
         for number, request in enumerate(self._requests):
             requests_by_source.setdefault(request.source, []).append(number)
             if request.traffic.protocol not in PROBE_PROTOCOLS:
-                self.heard.unasked[request] = (
+                self.replies.unasked[request] = (
                     f"the probe cannot send traffic of type '{request.traffic.name}' through a socket"
                 )
         with ThreadPoolExecutor(1) as thread:
@@ -188,60 +213,64 @@ class _Exchange:
                 thread.submit(enter, node).result()
                 for end in ends:
                     socket_factory = _SocketFactory(end, endpoints[end], stack)
-                    thread.submit(self._open, socket_factory, ports, requests_by_source.get(end, [])).result()
+                    thread.submit(
+                        self._open_sockets, socket_factory, ports, requests_by_source.get(end, [])
+                    ).result()
 
-    def _open(self, opening: _SocketFactory, ports: list[tuple[Family, int, int]], idents: list[int]) -> None:
+    def _open_sockets(
+        self, factory: _SocketFactory, ports: list[_Service], request_numbers: list[int]
+    ) -> None:
         """Open the sockets with which an endpoint receives and sends probes.
 
         The calling thread must be in the endpoint's namespace.
         """
-        end = opening.end
-        for version in opening.addresses:
-            sock = opening.raw(version)
+        end = factory.end
+        for version in factory.addresses:
+            sock = factory.raw(version)
             self._senders[end, version, ECHO[version]] = sock
             self._watch(sock, self._read_icmp, end, version)
-            udp = opening.bound(version, socket.SOCK_DGRAM, self._source_ports)
+            udp = factory.bound(version, socket.SOCK_DGRAM, self._source_ports)
             self._senders[end, version, UDP] = udp
             self._watch(udp, self._read_udp_replies, end, version)
         for family, protocol, port in ports:
-            if family in opening.addresses and protocol in (TCP, UDP):
+            if family in factory.addresses and protocol in (TCP, UDP):
                 kind = socket.SOCK_STREAM if protocol == TCP else socket.SOCK_DGRAM
-                self._listen(opening, family, kind, port)
-        for number in idents:
+                self._listen(factory, family, kind, port)
+        for number in request_numbers:
             traffic = self._requests[number].traffic
-            if traffic.protocol == TCP and traffic.version in opening.addresses:
-                self._unconnected_sockets[number] = opening.bound(
+            if traffic.protocol == TCP and traffic.version in factory.addresses:
+                self._unconnected_sockets[number] = factory.bound(
                     traffic.version, socket.SOCK_STREAM, self._source_ports
                 )
 
-    def _listen(self, opening: _SocketFactory, version: Family, kind: socket.SocketKind, port: int) -> None:
+    def _listen(self, factory: _SocketFactory, version: Family, kind: socket.SocketKind, port: int) -> None:
         try:
-            sock = opening.bound(version, kind, range(port, port + 1))
+            sock = factory.bound(version, kind, range(port, port + 1))
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
             protocol = TCP if kind is socket.SOCK_STREAM else UDP
             for request in self._requests:
-                if (request.address, request.traffic.protocol, request.traffic.port) == (
-                    opening.addresses[version], protocol, port,
-                ):  # fmt: skip
-                    self.heard.unasked[request] = (
-                        f"another program already uses port {port} on endpoint {opening.end}"
+                traffic = request.traffic
+                is_same_service = traffic.protocol == protocol and traffic.port == port
+                if is_same_service and request.address == factory.addresses[version]:
+                    self.replies.unasked[request] = (
+                        f"another program already uses port {port} on endpoint {factory.end}"
                     )
             return
         if kind is socket.SOCK_STREAM:
             sock.listen(BACKLOG)
-            self._watch(sock, self._accept, opening.end, version)
+            self._watch(sock, self._accept, factory.end, version)
         else:
-            self._watch(sock, self._reply_to_udp, opening.end, version)
+            self._watch(sock, self._reply_to_udp, factory.end, version)
 
-    def _watch(self, sock: socket.socket, take: object, end: str, version: int) -> None:
-        self._selector.register(sock, selectors.EVENT_READ, (take, end, version))
+    def _watch(self, sock: socket.socket, handler: object, end: str, version: int) -> None:
+        self._selector.register(sock, selectors.EVENT_READ, (handler, end, version))
 
     def round(self, seconds: float) -> None:
         """Send each request that has no reply yet, and then handle incoming packets for the given time."""
         for number, request in enumerate(self._requests):
-            if request not in self.heard.answered and request not in self.heard.unasked:
+            if request not in self.replies.answered and request not in self.replies.unasked:
                 with ignore_transient_errors():
                     self._send(number, request)
         end_of_round = time.monotonic() + seconds
@@ -250,18 +279,21 @@ class _Exchange:
                 handler, end, version = key.data
                 handler(key.fileobj, end, version)
 
-    def _send(self, number: int, ask: ProbeRequest) -> None:
-        traffic = ask.traffic
+    def _send(self, number: int, request: ProbeRequest) -> None:
+        traffic = request.traffic
         data = _HEADER.pack(_MAGIC, self._nonce, number)
         if traffic.protocol == TCP:
-            self._connect(number, ask)
+            self._connect(number, request)
         elif traffic.protocol == UDP:
-            self._senders[ask.source, traffic.version, UDP].sendto(data, (ask.address, traffic.port))
+            self._senders[request.source, traffic.version, UDP].sendto(data, (request.address, traffic.port))
         else:
-            sock = self._senders[ask.source, traffic.version, ECHO[traffic.version]]
-            sock.sendto(echo_request(traffic.version, self._ident, number & 0xFFFF, data), (ask.address, 0))
+            sock = self._senders[request.source, traffic.version, ECHO[traffic.version]]
+            sequence = number & 0xFFFF  # The sequence number of a ping has 16 bits.
+            sock.sendto(
+                echo_request(traffic.version, self._echo_identifier, sequence, data), (request.address, 0)
+            )
 
-    def _connect(self, number: int, ask: ProbeRequest) -> None:
+    def _connect(self, number: int, request: ProbeRequest) -> None:
         """Start the TCP handshake of a probe, unless it has already been started.
 
         The probe needs no retries of its own, because the kernel retransmits lost packets.
@@ -269,16 +301,18 @@ class _Exchange:
         sock = self._unconnected_sockets.get(number)
         if sock is None:
             return
-        code = sock.connect_ex((ask.address, ask.traffic.port))
+        code = sock.connect_ex((request.address, request.traffic.port))
         if code in (0, errno.EINPROGRESS):
             del self._unconnected_sockets[number]
-            self._selector.register(sock, selectors.EVENT_READ, (self._told, number, 0))
+            # This handler gets the number of the request, where the others get the name of an endpoint.
+            self._selector.register(sock, selectors.EVENT_READ, (self._read_tcp_reply, number, 0))
         elif code not in TRANSIENT_ERRORS:
-            self.heard.unasked[ask] = (
-                f"endpoint {ask.source} cannot connect to address {ask.address}: {errno.errorcode[code]}"
+            self.replies.unasked[request] = (
+                f"endpoint {request.source} cannot connect to address {request.address}: "
+                f"{errno.errorcode[code]}"
             )
 
-    def _told(self, sock: socket.socket, number: int, _version: int) -> None:
+    def _read_tcp_reply(self, sock: socket.socket, number: int, _version: int) -> None:
         """Record which endpoint accepted a TCP connection. Record nothing if the connection was refused."""
         try:
             data = sock.recv(2048)
@@ -288,9 +322,9 @@ class _Exchange:
             data = b""
         self._selector.unregister(sock)
         sock.close()
-        parsed = self._parse(data)
-        if parsed is not None:
-            self._note(number, parsed[1])
+        payload = self._parse(data)
+        if payload is not None:
+            self._record_reply(number, payload.responder)
 
     def _accept(self, listener: socket.socket, end: str, _version: int) -> None:
         while True:
@@ -303,20 +337,23 @@ class _Exchange:
             # Leave the accepted socket open, and let the client close the TCP connection first.
             self._stack.enter_context(sock)
             with ignore_transient_errors():
+                # The client knows the request from its socket, so the header's number is unused.
                 sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
 
     def _reply_to_udp(self, sock: socket.socket, end: str, _version: int) -> None:
         for data, peer in receive_pending(sock):
-            parsed = self._parse(data)
-            if parsed is not None:
+            payload = self._parse(data)
+            if payload is not None:
                 with ignore_transient_errors():
-                    sock.sendto(_HEADER.pack(_MAGIC, self._nonce, parsed[0]) + end.encode(), peer)
+                    sock.sendto(
+                        _HEADER.pack(_MAGIC, self._nonce, payload.request_number) + end.encode(), peer
+                    )
 
     def _read_udp_replies(self, sock: socket.socket, _end: str, _version: int) -> None:
         for data, _ in receive_pending(sock):
-            parsed = self._parse(data)
-            if parsed is not None:
-                self._note(*parsed)
+            payload = self._parse(data)
+            if payload is not None:
+                self._record_reply(payload.request_number, payload.responder)
 
     def _read_icmp(self, sock: socket.socket, end: str, version: int) -> None:
         """Record the echo requests and the echo replies that an endpoint's raw socket has received.
@@ -324,22 +361,25 @@ class _Exchange:
         The kernel itself replies to the requests.
         """
         for packet, _ in receive_pending(sock):
-            message = packet[(packet[0] & 0xF) * 4 :] if version == 4 else packet
-            parsed = self._parse(message[8:])
-            if parsed is None:
+            message = _without_ipv4_header(packet) if version == 4 else packet
+            payload = self._parse(message[_ICMP_HEADER_SIZE:])
+            if payload is None:
                 continue
-            if message[0] == ECHO[version]:
-                self._pinged.setdefault(parsed[0], set()).add(end)
-            elif message[0] == ECHO_REPLY[version] and self._requests[parsed[0]].source == end:
-                self._replied.add(parsed[0])
-            if parsed[0] in self._replied:
-                for name in self._pinged.get(parsed[0]) or self._absent_targets[parsed[0]]:
-                    self._note(parsed[0], name)
+            number = payload.request_number
+            icmp_type = message[0]
+            if icmp_type == ECHO[version]:
+                self._ping_receivers.setdefault(number, set()).add(end)
+            elif icmp_type == ECHO_REPLY[version] and self._requests[number].source == end:
+                self._answered_pings.add(number)
+            if number in self._answered_pings:
+                # If no local endpoint has seen the ping, the reply comes from a target on another host.
+                for name in self._ping_receivers.get(number) or self._absent_targets[number]:
+                    self._record_reply(number, name)
 
-    def _note(self, number: int, name: str) -> None:
-        self.heard.answered.setdefault(self._requests[number], set()).add(name)
+    def _record_reply(self, number: int, name: str) -> None:
+        self.replies.answered.setdefault(self._requests[number], set()).add(name)
 
-    def _parse(self, data: bytes) -> tuple[int, str] | None:
+    def _parse(self, data: bytes) -> _Payload | None:
         """Parse a probe payload into the request index and the endpoint name.
 
         Return None if the payload does not belong to the current probe run.
@@ -349,7 +389,7 @@ class _Exchange:
         magic, nonce, number = _HEADER.unpack_from(data)
         if magic != _MAGIC or nonce != self._nonce or number >= len(self._requests):
             return None
-        return number, data[_HEADER.size :].decode()
+        return _Payload(number, data[_HEADER.size :].decode())
 
 
 class _SocketFactory:
@@ -366,7 +406,7 @@ class _SocketFactory:
         self._stack = stack
 
     def raw(self, version: Family) -> socket.socket:
-        return self._bind_socket(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, 0)
+        return self._bind_socket(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, port=0)
 
     def bound(self, version: int, kind: socket.SocketKind, ports: range) -> socket.socket:
         """Return a socket that is bound to the endpoint's first address and to a free port in `ports`.
@@ -376,7 +416,7 @@ class _SocketFactory:
         family: Family = 4 if version == 4 else 6
         for port in _rotate_randomly(ports):
             try:
-                return self._bind_socket(family, kind, 0, port)
+                return self._bind_socket(family, kind, protocol=0, port=port)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE or len(ports) == 1:
                     raise

@@ -101,7 +101,7 @@ class _TraceOutcome(NamedTuple):
     """
 
     delivered: bool
-    said: Decision
+    decision: Decision
     walk: Walk
     packet: SentPacket
     loss: Loss | None = None
@@ -154,16 +154,16 @@ class VerifyService:
             faults,
         )
         stored = hosts.topology(request.topology)
-        matrix = Expectations(
+        expectations = Expectations(
             stored.topology, with_other_ways(list_traffic_classes(stored.topology), stored.topology)
         )
-        sources = select_endpoints(matrix, request.source)
-        targets = select_endpoints(matrix, request.to)
-        sample = choose_sample(matrix, sources, targets, request.limit)
+        sources = select_endpoints(expectations, request.source)
+        targets = select_endpoints(expectations, request.to)
+        sample = choose_sample(expectations, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
-        proof = _Proof(hosts, switches, stored, matrix)
+        proof = _Proof(hosts, switches, stored, expectations)
         yield from proof.run(sample, sources, targets)
-        groups, cells, traffic = matrix_views(stored, matrix, sources, targets)
+        groups, cells, traffic = matrix_views(stored, expectations, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         # Treat each port mirror as a possible traffic leak, since flows cannot filter mirrored packets.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
@@ -179,7 +179,10 @@ class VerifyService:
             traffic=traffic,
             groups=groups,
             cells=cells,
-            differences=(*expectation_views(stored, matrix, set(sources), set(targets)), *proof.differences),
+            differences=(
+                *expectation_views(stored, expectations, set(sources), set(targets)),
+                *proof.differences,
+            ),
             isolation=proof.isolation.views(exposed, unknowns[0].reason if unknowns else ""),
             proof=proof.view(sample),
             outside=tuple(outside_view(stored, way) for way in proof.outside),
@@ -214,24 +217,24 @@ class _Proof:
     The run traces each test packet, and checks that the packet does not leak to another tenant.
     """
 
-    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: Expectations) -> None:
+    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, expectations: Expectations) -> None:
         self._hosts = hosts
         self._switches = switches
         self._stored = stored
-        self._matrix = implied
+        self._expectations = expectations
         self._judge = Judge(switches.names, hosts.owners)
         self._mtus = network_mtus(stored.topology)
         routers = router_models(stored.topology)
-        self._target_counts = Counter(one.entity for router in routers for one in router.entrances)
+        self._target_counts = Counter(entrance.entity for router in routers for entrance in router.entrances)
         self._senders: dict[str, Sender | UserError] = {}
         self._unproven: dict[str, int] = {}
-        self._traces = 0
-        self._asked = 0
+        self._command_count = 0
+        self._tested_count = 0
         self._incomplete_count = 0
         self.done = 0
         self.outside: list[NatPath] = []
         self.differences: list[DifferenceView] = []
-        self.isolation = Isolation(stored, implied, self._judge)
+        self.isolation = Isolation(stored, expectations, self._judge)
         self.blocked = BlockedPairs()
         self.unresolved: set[str] = set()
         self.mirror_ports: set[str] = set()
@@ -239,11 +242,11 @@ class _Proof:
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
         traces = [self._counted(packet.source, self._verify_pair(packet)) for packet in sample.questions]
-        senders = [group[0].end for group in group_by_policy_and_bridge(self._matrix, sources)]
-        traces += [self._counted(end, self._flood(end), questions=0) for end in senders]
+        senders = [group[0].end for group in group_by_policy_and_bridge(self._expectations, sources)]
+        traces += [self._counted(end, self._verify_flooding(end), questions=0) for end in senders]
         traces += [
-            self._noting_stopped_hosts(_pair_of(way), self._verify_nat_path(way))
-            for way in self._ways(sources, targets)
+            self._noting_stopped_hosts(_pair_of(path), self._verify_nat_path(path))
+            for path in self._select_nat_paths(sources, targets)
         ]
         self.isolation.begin(sources, targets)
         if sample.is_thinned:
@@ -260,9 +263,9 @@ class _Proof:
                 yield VerifyProgress(done=self.done, total=total)
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
 
-    def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
+    def _select_nat_paths(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
-        nat_paths = find_nat_paths(self._matrix)
+        nat_paths = find_nat_paths(self._expectations)
         self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
@@ -276,74 +279,78 @@ class _Proof:
             )
         return self.outside[:MAX_OUTSIDE_PATHS]
 
-    def _verify_nat_path(self, way: NatPath) -> TraceGenerator[bool]:
+    def _verify_nat_path(self, path: NatPath) -> TraceGenerator[bool]:
         """Trace a packet through NAT, and record any difference from the expected result.
 
         Raise UserError if the path is unpredictable because several hosts could act as the gateway.
         """
         topology = self._stored.topology
-        fault = find_failed_check(way, topology, self._hosts.faults.of_topology(topology.name))
+        fault = find_failed_check(path, topology, self._hosts.faults.of_topology(topology.name))
         if fault:
-            self.blocked.add(fault, *_pair_of(way))
+            self.blocked.add(fault, *_pair_of(path))
             return True
-        outer = topology.routers[way.router].outside or ""
-        uplinks = uplinks_of(topology, outer)
-        inner = self._locate_endpoint(way.end)
-        if way.incoming and len(uplinks) != 1:
+        outside_network = topology.routers[path.router].outside or ""
+        uplinks = uplinks_of(topology, outside_network)
+        endpoint = self._locate_endpoint(path.end)
+        if path.incoming and len(uplinks) != 1:
             raise UserError(
                 "several hosts share the physical LAN, so any of them might receive the packets for an "
                 "external address of the router. The hosts choose the receiver at run time"
             )
-        if way.incoming:
+        if path.incoming:
             ingress = self._locate_uplink(uplinks[0])
-            walk = yield from self._follow(ingress, None, incoming_packet(way, topology, uplinks[0], outer))
-            arrivals = walk.reached.keys() & {way.end, inner.via}
-            is_correct = bool(arrivals)
+            walk = yield from self._follow(
+                ingress, to=None, packet=incoming_packet(path, topology, uplinks[0], outside_network)
+            )
+            arrivals = walk.reached.keys() & {path.end, endpoint.via}
         else:
-            ingress = inner
-            walk = yield from self._follow(inner, None, outgoing_packet(way, inner))
-            ends = {end for end, interface in topology.endpoints().items() if interface.network == outer}
+            ingress = endpoint
+            walk = yield from self._follow(endpoint, to=None, packet=outgoing_packet(path, endpoint))
+            ends = {
+                end for end, interface in topology.endpoints().items() if interface.network == outside_network
+            }
             arrivals = walk.reached.keys() & {*uplinks, *ends}
-            is_correct = bool(arrivals)
-        size = min(self._mtu(inner), self._mtus[outer])
-        losses = Losses(self._hosts, ingress, walk, size, ip_version=way.traffic.version)
+        is_correct = bool(arrivals)
+        size = min(self._endpoint_mtu(endpoint), self._mtus[outside_network])
+        losses = Losses(self._hosts, ingress, walk, size, ip_version=path.traffic.version)
         lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
         if lost and len(lost) == len(arrivals):
-            self.blocked.add(lost[0].fault, *_pair_of(way))
-        if not way.incoming and way.traffic.version == 4:
+            self.blocked.add(lost[0].fault, *_pair_of(path))
+        if not path.incoming and path.traffic.version == 4:
             if is_correct and not walk.translations and len(uplinks) > 1:
                 raise UserError(
                     "another host on the physical LAN translates the source address of these packets"
                 )
-            nat_addresses = [int(IPv4Address(translation.after[0])) for translation in walk.translations]
-            is_correct = is_correct and any(address in way.addresses for address in nat_addresses)
+            translated_ends = (translation.after for translation in walk.translations)
+            nat_addresses = [int(IPv4Address(address)) for address, _port in translated_ends]
+            is_correct = is_correct and any(address in path.addresses for address in nat_addresses)
         if not is_correct:
-            self.differences.append(self._nat_difference(way, walk))
+            self.differences.append(self._describe_nat_difference(path, walk))
         return True
 
-    def _mtu(self, endpoint: Sender) -> int:
+    def _endpoint_mtu(self, endpoint: Sender) -> int:
         interface = endpoint.topology.interface(endpoint.end)
         return (interface.mtu if interface else None) or self._mtus[endpoint.network]
 
     def _noting_stopped_hosts(
-        self, pair: tuple[str, str], following: TraceGenerator[bool]
+        self, pair: tuple[str, str], trace: TraceGenerator[bool]
     ) -> TraceGenerator[bool]:
         """Run a trace between two endpoints, and report them as blocked if a host on the path is down."""
         try:
-            return (yield from following)
+            return (yield from trace)
         except HostUnavailable as error:
             if error.fault is not None:
                 self.blocked.add(error.fault, *pair)
             raise
 
-    def _nat_difference(self, way: NatPath, walk: Walk) -> DifferenceView:
+    def _describe_nat_difference(self, path: NatPath, walk: Walk) -> DifferenceView:
         return DifferenceView(
-            source="outside" if way.incoming else way.end,
-            to=way.end if way.incoming else "outside",
-            traffic=way.traffic.text,
+            source="outside" if path.incoming else path.end,
+            to=path.end if path.incoming else "outside",
+            traffic=path.traffic.text,
             expected=True,
-            reason=f"the outside address of the endpoint is {way.address}",
-            line=outside_view(self._stored, way).line,
+            reason=f"the outside address of the endpoint is {path.address}",
+            line=outside_view(self._stored, path).line,
             shown_by="trace",
             found=(
                 "the traced packet does not reach its destination, or is not translated to the expected "
@@ -361,16 +368,16 @@ class _Proof:
                 f"{omitted} more reasons are not shown; to see them, select fewer sources with --from",
             ]
         return ProofView(
-            asked=self._asked,
+            asked=self._tested_count,
             of=sample.of,
-            traces=self._traces,
+            traces=self._command_count,
             beyond=self._incomplete_count,
             sample=sample.words,
             unproven=tuple(lines),
         )
 
     def _run_commands(self, commands: Sequence[Command]) -> list[str | UserError]:
-        self._traces += len(commands)
+        self._command_count += len(commands)
         return self._switches.many(commands)
 
     def _note_unknown(self, kind: str, reason: str, remedy: str) -> None:
@@ -381,15 +388,14 @@ class _Proof:
     def _record_unproven(self, error: UserError) -> None:
         self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
 
-    def _counted(
-        self, source: str, following: TraceGenerator[bool], questions: int = 1
-    ) -> TraceGenerator[bool]:
+    def _counted(self, source: str, trace: TraceGenerator[bool], questions: int = 1) -> TraceGenerator[bool]:
         """Run a packet trace, and record a failure to trace the whole path.
 
-        An incomplete trace cannot prove that the packet stays inside its tenant's networks.
+        An incomplete trace cannot prove that the packet stays inside its tenant's networks. `questions` is
+        the number of sampled packets that the trace stands for.
         """
         try:
-            return (yield from following)
+            return (yield from trace)
         except (HostUnavailable, TraceCutOff):
             self._incomplete_count += questions
             self.isolation.lose(source)
@@ -414,41 +420,52 @@ class _Proof:
             raise sender
         return sender
 
-    def _flood(self, end: str) -> TraceGenerator[bool]:
+    def _verify_flooding(self, end: str) -> TraceGenerator[bool]:
+        """Trace the frames of an endpoint that a switch floods, so that a leak to another tenant shows."""
         source = self._locate_endpoint(end)
         host_error = None
         for packet in build_flooded_frames(source):
             try:
-                yield from self._follow(source, None, packet)
+                yield from self._follow(source, to=None, packet=packet)
             except (HostUnavailable, TraceCutOff) as error:
                 host_error = error
         if host_error is not None:
             raise host_error
         return True
 
-    def _verify_pair(self, question: SampledPacket) -> TraceGenerator[bool]:
-        if self._matrix.verdicts(question.source, question.to)[question.traffic].reaches:
-            return self._noting_stopped_hosts((question.source, question.to), self._verify_packet(question))
-        return self._verify_packet(question)
+    def _verify_pair(self, sampled: SampledPacket) -> TraceGenerator[bool]:
+        if self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic].reaches:
+            return self._noting_stopped_hosts((sampled.source, sampled.to), self._verify_packet(sampled))
+        return self._verify_packet(sampled)
 
-    def _verify_packet(self, question: SampledPacket) -> TraceGenerator[bool]:
-        source = self._locate_endpoint(question.source)
-        to = self._locate_endpoint(question.to)
+    def _verify_packet(self, sampled: SampledPacket) -> TraceGenerator[bool]:
+        """Trace a sampled packet, and record a difference from the expected verdict or a fault on its path.
+
+        `traffic.way` is empty if the packet goes between the primary addresses of the two endpoints. A
+        relayed packet leaves through one router, and the exit host passes it to another router.
+        """
+        source = self._locate_endpoint(sampled.source)
+        to = self._locate_endpoint(sampled.to)
         if source.via and source.via == to.via:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
-        traffic = self._matrix.traffic[question.traffic]
-        verdict = self._matrix.verdicts(question.source, question.to)[question.traffic]
+        traffic = self._expectations.traffic[sampled.traffic]
+        verdict = self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
         outcome = None
         if not traffic.way:
             one_way = is_apart(verdict) or verdict.is_relayed or not traffic.version
-            # A packet that belongs on the way through the exit host must not arrive directly either.
-            for mac in [to.mac] if verdict.is_relayed else macs(self._matrix, source, to, traffic, verdict):
+            # For a relayed packet, also try the direct path, so that a leak on it is recorded.
+            next_hops = (
+                [to.mac] if verdict.is_relayed else macs(self._expectations, source, to, traffic, verdict)
+            )
+            for mac in next_hops:
                 packet = first_packet(traffic, source, to, mac)
-                outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
+                outcome = yield from self._trace_round_trip(
+                    source, to, packet, one_way=one_way, addressing=traffic.way
+                )
                 if outcome.delivered:
                     break
         if traffic.way or verdict.is_relayed:
-            _, way, service = self._matrix.pair(source.end, to.end).predict(traffic)
+            _, way, service = self._expectations.pair(source.end, to.end).predict(traffic)
             assert way is not None  # noqa: S101  # The sample omits the verdicts that have no packet.
             self._refuse_untraceable(way)
             packet = packet_on(way, service, source, to, traffic)
@@ -456,12 +473,14 @@ class _Proof:
                 outcome = yield from self._trace_through_host(source, to, packet, way)
             else:
                 one_way = traffic.way is Addressing.OTHER_ADDRESS
-                outcome = yield from self._trace_round_trip(source, to, packet, one_way, traffic.way)
-        self._asked += 1
+                outcome = yield from self._trace_round_trip(
+                    source, to, packet, one_way=one_way, addressing=traffic.way
+                )
+        self._tested_count += 1
         if outcome is not None and outcome.delivered != verdict.reaches:
-            self.differences.append(self._difference(question, outcome))
+            self.differences.append(self._describe_difference(sampled, outcome))
         elif outcome is not None and outcome.delivered and outcome.loss is not None:
-            self.blocked.add(outcome.loss.fault, question.source, question.to)
+            self.blocked.add(outcome.loss.fault, sampled.source, sampled.to)
         return True
 
     def _refuse_untraceable(self, way: Way) -> None:
@@ -480,19 +499,25 @@ class _Proof:
     ) -> TraceGenerator[_TraceOutcome]:
         """Trace a connection to the exit host, and again from there to the receiver."""
         topology = self._stored.topology
-        left, entered = (self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks)
-        first = yield from self._trace_round_trip(source, left, packet, False, Addressing.NAT)
+        exit_uplink, entry_uplink = (
+            self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks
+        )
+        first = yield from self._trace_round_trip(
+            source, exit_uplink, packet, one_way=False, addressing=Addressing.NAT
+        )
         if not first.delivered:
             return first
         inward = relayed_packet(packet, way, topology)
-        second = yield from self._trace_round_trip(entered, to, inward, False, Addressing.NAT)
+        second = yield from self._trace_round_trip(
+            entry_uplink, to, inward, one_way=False, addressing=Addressing.NAT
+        )
         return second._replace(loss=first.loss or second.loss)
 
     def _locate_uplink(self, name: str) -> Sender:
         return find_entry(self._switches.cross(name), f"{self._stored.topology.name}/{name}")
 
     def _trace_round_trip(
-        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool, way: Addressing
+        self, source: Sender, to: Sender, packet: SentPacket, *, one_way: bool, addressing: Addressing
     ) -> TraceGenerator[_TraceOutcome]:
         forth = yield from self._trace_direction(source, to, packet)
         if not forth.delivered or one_way:
@@ -504,8 +529,8 @@ class _Proof:
             answer = arrived.turned(to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived))
         else:
             version = packet.ip_version
-            gateway = not way and self._matrix.by_gateway(to.end, source.end, version)
-            answer = packet.turned(to, to.topology.gateway_mac(to.network) if gateway else source.mac)
+            by_gateway = not addressing and self._expectations.by_gateway(to.end, source.end, version)
+            answer = packet.turned(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
         reply = yield from self._trace_direction(to, source, answer, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
@@ -514,14 +539,24 @@ class _Proof:
     ) -> TraceGenerator[_TraceOutcome]:
         walk = yield from self._follow(source, to.end, packet, request)
         decision = self._judge.judge(
-            walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), True)
+            walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), end=True)
         )
         if decision.verdict == "elsewhere":
             _reject_moved_virtual_ip(to, packet, walk)
         # Check the path against the smaller of the two endpoints' MTUs.
-        losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)), packet.ip_version)
+        losses = Losses(
+            self._hosts,
+            source,
+            walk,
+            min(self._endpoint_mtu(source), self._endpoint_mtu(to)),
+            packet.ip_version,
+        )
         return _TraceOutcome(
-            decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
+            delivered=decision.verdict == "delivered",
+            decision=decision,
+            walk=walk,
+            packet=packet,
+            loss=losses.before_end(to.via or to.end),
         )
 
     def _follow(
@@ -542,7 +577,8 @@ class _Proof:
                 host_errors.append(error)
                 return self._switches.names
 
-        zone_states, translations = (reply_states(request), request.translations) if request else ({}, ())
+        zone_states = reply_states(request) if request else {}
+        translations = request.translations if request else ()
         walker = Walker(
             _empty_conntrack_dump,
             self._switches.names,
@@ -561,38 +597,33 @@ class _Proof:
             self._note_unknown("incomplete-trace", cut_off.message, "List the flows: vswitchctl flows")
             raise cut_off
         # Ignore an unavailable host, such as a standby gateway, if NAT still delivered the packet.
-        if host_errors and not (walk.translations and walk.reached.keys() == {to}):
+        is_delivered_through_nat = walk.translations and walk.reached.keys() == {to}
+        if host_errors and not is_delivered_through_nat:
             raise host_errors[0]
         return walk
 
-    def _difference(self, question: SampledPacket, outcome: _TraceOutcome) -> DifferenceView:
-        matrix = self._matrix
-        source = matrix.endpoints[question.source]
-        to = matrix.endpoints[question.to]
-        verdict = matrix.verdicts(question.source, question.to)[question.traffic]
+    def _describe_difference(self, sampled: SampledPacket, outcome: _TraceOutcome) -> DifferenceView:
+        expectations = self._expectations
+        source = expectations.endpoints[sampled.source]
+        to = expectations.endpoints[sampled.to]
+        verdict = expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
         foreign_step = self._find_foreign_step(outcome)
         by_mirror = not outcome.delivered and outcome.walk.mirror_ports
-        sentence = outcome.said.sentence
-        decided = outcome.said.decided if foreign_step is None else foreign_step
+        sentence = outcome.decision.sentence
+        decided = outcome.decision.decided if foreign_step is None else foreign_step
         if decided is None and outcome.walk.steps and not by_mirror:
             decided = len(outcome.walk.steps) - 1
         hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
         if foreign_step is not None and hop is not None:
+            fate = "delivered" if outcome.delivered else "dropped"
             sentence = (
-                (
-                    "the packet is delivered by a flow that vswitchctl did not install, in table "
-                    f"{hop.table} of bridge {hop.bridge}"
-                )
-                if outcome.delivered
-                else (
-                    f"the packet is dropped by a flow that vswitchctl did not install, in table {hop.table} "
-                    f"of bridge {hop.bridge}"
-                )
+                f"the packet is {fate} by a flow that vswitchctl did not install, in table {hop.table} "
+                f"of bridge {hop.bridge}"
             )
         return DifferenceView(
-            source=question.source,
-            to=question.to,
-            traffic=matrix.traffic[question.traffic].text,
+            source=sampled.source,
+            to=sampled.to,
+            traffic=expectations.traffic[sampled.traffic].text,
             expected=verdict.reaches,
             reason=explain_verdict(verdict, source, to),
             line=line_of(self._stored, deciding_entity(verdict, source, to), verdict.rule),
@@ -612,8 +643,8 @@ class _Proof:
         return None
 
 
-def _pair_of(way: NatPath) -> tuple[str, str]:
-    return ("outside", way.end) if way.incoming else (way.end, "outside")
+def _pair_of(path: NatPath) -> tuple[str, str]:
+    return ("outside", path.end) if path.incoming else (path.end, "outside")
 
 
 def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:

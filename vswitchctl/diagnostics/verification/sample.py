@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -41,24 +43,24 @@ class Sample:
 
 
 def choose_sample(
-    implied: Expectations, sources: Sequence[str], targets: Sequence[str], limit: int
+    expectations: Expectations, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> Sample:
     """Choose a deterministic sample of at most `limit` test packets to trace.
 
     To stay within the limit, the function first skips endpoints that are similar to others. If necessary, it
     then keeps only every n-th packet.
     """
-    total = _count_packets(implied, sources, targets)
+    total = _count_packets(expectations, sources, targets)
     if total <= limit:
         pairs = ((a, b) for a in sources for b in targets)
-        return Sample(tuple(_packets_for_pairs(implied, pairs)), total)
-    packets = list(_packets_for_pairs(implied, _representatives(implied, sources, targets)))
+        return Sample(tuple(_packets_for_pairs(expectations, pairs)), total)
+    packets = list(_packets_for_pairs(expectations, _representatives(expectations, sources, targets)))
     description = (
         "endpoints are grouped by policy and bridge, and one endpoint pair is tested from each group to "
         "each group"
     )
     if len(packets) > limit:
-        step = -(-len(packets) // limit)
+        step = math.ceil(len(packets) / limit)
         thinned = (
             f"there are too many packets to test ({len(packets)} packets), so only 1 of every {step} packets "
             "is tested"
@@ -71,63 +73,67 @@ def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
     return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNTRACED_REASONS]
 
 
-def _count_packets(implied: Expectations, sources: Sequence[str], targets: Sequence[str]) -> int:
+def _count_packets(expectations: Expectations, sources: Sequence[str], targets: Sequence[str]) -> int:
     """Count the packets that would be traced without sampling.
 
     The function multiplies the sizes of endpoint groups instead of visiting each endpoint pair.
     """
-    groups: list[dict[tuple[int, str], int]] = [{}, {}]
-    for node_counts, ends in zip(groups, (sources, targets), strict=True):
-        for end in ends:
-            key = implied.class_of[end], implied.endpoints[end].node
-            node_counts[key] = node_counts.get(key, 0) + 1
-    by_class: list[dict[int, int]] = [{}, {}]
-    for class_counts, node_counts in zip(by_class, groups, strict=True):
-        for (number, _), count in node_counts.items():
-            class_counts[number] = class_counts.get(number, 0) + count
-    same_node_pairs: dict[tuple[int, int], int] = {}
-    nodes: dict[str, list[tuple[int, int]]] = {}
-    for (number, node), count in groups[1].items():
-        nodes.setdefault(node, []).append((number, count))
-    for (number, node), count in groups[0].items():
-        for target_class, target_count in nodes.get(node, ()):
-            same_node_pairs[number, target_class] = (
-                same_node_pairs.get((number, target_class), 0) + count * target_count
-            )
-    return sum(
-        (count * target_count - same_node_pairs.get((a, b), 0))
-        * len(_traceable_traffic(implied.of_classes(a, b) or ()))
-        for a, count in by_class[0].items()
-        for b, target_count in by_class[1].items()
-    )
+    class_of = expectations.class_of
+    source_counts = Counter(class_of[end] for end in sources)
+    target_counts = Counter(class_of[end] for end in targets)
+    same_node_pairs = _count_same_node_pairs(expectations, sources, targets)
+    total = 0
+    for source_class, source_count in source_counts.items():
+        for target_class, target_count in target_counts.items():
+            pair_count = source_count * target_count - same_node_pairs[source_class, target_class]
+            verdicts = expectations.of_classes(source_class, target_class) or ()
+            total += pair_count * len(_traceable_traffic(verdicts))
+    return total
 
 
-def _packets_for_pairs(implied: Expectations, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
+def _count_same_node_pairs(
+    expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
+) -> Counter[tuple[int, int]]:
+    """Count the endpoint pairs within one node, which are not tested, by source class and target class."""
+    target_counts_by_node = defaultdict[str, Counter[int]](Counter)
+    for end in targets:
+        target_counts_by_node[expectations.endpoints[end].node][expectations.class_of[end]] += 1
+    pair_counts = Counter[tuple[int, int]]()
+    for end in sources:
+        for target_class, count in target_counts_by_node[expectations.endpoints[end].node].items():
+            pair_counts[expectations.class_of[end], target_class] += count
+    return pair_counts
+
+
+def _packets_for_pairs(
+    expectations: Expectations, pairs: Iterator[tuple[str, str]]
+) -> Iterator[SampledPacket]:
     for source, to in pairs:
-        if implied.endpoints[source].node != implied.endpoints[to].node:
-            for number in _traceable_traffic(implied.verdicts(source, to)):
+        if expectations.endpoints[source].node != expectations.endpoints[to].node:
+            for number in _traceable_traffic(expectations.verdicts(source, to)):
                 yield SampledPacket(source, to, number)
 
 
-def group_by_policy_and_bridge(implied: Expectations, ends: Sequence[str]) -> list[list[Endpoint]]:
+def group_by_policy_and_bridge(expectations: Expectations, ends: Sequence[str]) -> list[list[Endpoint]]:
     """Group the endpoints that have the same policy and the same switch."""
     groups: dict[tuple[int, str], list[Endpoint]] = {}
     for end in ends:
-        endpoint = implied.endpoints[end]
-        groups.setdefault((implied.class_of[end], endpoint.switch), []).append(endpoint)
+        endpoint = expectations.endpoints[end]
+        groups.setdefault((expectations.class_of[end], endpoint.switch), []).append(endpoint)
     return list(groups.values())
 
 
 def _representatives(
-    implied: Expectations, sources: Sequence[str], targets: Sequence[str]
+    expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
     """Yield one (source, target) endpoint pair to trace for each pair of endpoint groups.
 
     The endpoints in a group have the same routing, ACLs and switch.
     """
-    targets_by_bridge = group_by_policy_and_bridge(implied, targets)
-    for group in group_by_policy_and_bridge(implied, sources):
+    targets_by_bridge = group_by_policy_and_bridge(expectations, targets)
+    for group in group_by_policy_and_bridge(expectations, sources):
         for target_group in targets_by_bridge:
+            # Look at only a few members of each group, to find two that are on different nodes.
             pair = next(
                 ((a.end, b.end) for a in group[:2] for b in target_group[:3] if a.node != b.node), None
             )

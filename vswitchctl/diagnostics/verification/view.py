@@ -25,32 +25,34 @@ class UnmetExpectation(NamedTuple):
     traffic: int
 
 
-def find_unmet_expectations(implied: Expectations) -> Iterator[UnmetExpectation]:
+def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpectation]:
     """Yield the endpoint pairs that violate the `expect` section of the topology file.
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
     a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Traffic
     through NAT is not checked.
     """
-    expect = implied.topology.expect
+    expect = expectations.topology.expect
     if expect is None or not expect.checks_groups:
         return
     expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
     verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
-    for a, b in implied.pairs():
-        if implied.site.ways.leaves_into(implied.endpoints[a].network, implied.endpoints[b].network):
+    for a, b in expectations.pairs():
+        if expectations.site.ways.leaves_into(
+            expectations.endpoints[a].network, expectations.endpoints[b].network
+        ):
             continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
-        classes = implied.class_of[a], implied.class_of[b]
+        classes = expectations.class_of[a], expectations.class_of[b]
         if classes not in verdicts:
-            verdicts[classes] = _find_blocked_and_allowed(implied, implied.verdicts(a, b))
-        missing, leaked = verdicts[classes]
-        traffic_index = missing if (a, b) in expected_pairs else leaked
+            verdicts[classes] = _find_blocked_and_allowed(expectations, expectations.verdicts(a, b))
+        blocked, allowed = verdicts[classes]
+        traffic_index = blocked if (a, b) in expected_pairs else allowed
         if traffic_index is not None:
             yield UnmetExpectation(a, b, (a, b) in expected_pairs, traffic_index)
 
 
 def _find_blocked_and_allowed(
-    implied: Expectations, verdicts: Sequence[Verdict]
+    expectations: Expectations, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
     """Return the indexes of one blocked and one allowed kind of traffic between two endpoints.
 
@@ -58,9 +60,9 @@ def _find_blocked_and_allowed(
     only if no IPv4 traffic gets through.
     """
     allowed = (number for number, verdict in enumerate(verdicts) if verdict.reaches)
-    reached = next((number for number in allowed if implied.traffic[number].way is not Way.NAT), None)
+    reached = next((number for number in allowed if expectations.traffic[number].way is not Way.NAT), None)
     versions: dict[int, list[int]] = {}
-    for number, (traffic, verdict) in enumerate(zip(implied.traffic, verdicts, strict=True)):
+    for number, (traffic, verdict) in enumerate(zip(expectations.traffic, verdicts, strict=True)):
         if verdict.why is not Why.ADDRESS and not traffic.way:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
@@ -83,7 +85,7 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 
 
 def matrix_views(
-    stored: Stored, implied: Expectations, sources: Sequence[str], targets: Sequence[str]
+    stored: Stored, expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
     """Build the API's table of the traffic that is allowed between groups of endpoints.
 
@@ -91,27 +93,29 @@ def matrix_views(
     """
     shown = {*sources, *targets}
     members = [
-        tuple(endpoint.end for endpoint in group if endpoint.end in shown) for group in implied.classes
+        tuple(endpoint.end for endpoint in group if endpoint.end in shown) for group in expectations.classes
     ]
     numbers = [number for number, ends in enumerate(members) if ends]
     groups = tuple(
         EndpointsView(
             members=members[number],
-            tenant=implied.classes[number][0].tenant,
-            network=implied.classes[number][0].network,
-            acls=implied.classes[number][0].station.acls,
+            tenant=expectations.classes[number][0].tenant,
+            network=expectations.classes[number][0].network,
+            acls=expectations.classes[number][0].station.acls,
         )
         for number in numbers
     )
-    selected = [{implied.class_of[end] for end in ends} for ends in (sources, targets)]
+    source_classes = {expectations.class_of[end] for end in sources}
+    target_classes = {expectations.class_of[end] for end in targets}
     return (
         groups,
-        tuple(_build_cells(stored, implied, numbers, *selected)),
-        tuple(_traffic_view(kind, implied.traffic) for kind in implied.traffic),
+        tuple(_build_cells(stored, expectations, numbers, source_classes, target_classes)),
+        tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic),
     )
 
 
 def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
+    # For traffic on an indirect way, such as through NAT, list the same kind of traffic on the direct way.
     direct = [
         index
         for index, kind in enumerate(kinds)
@@ -130,21 +134,21 @@ def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
 
 
 def _build_cells(
-    stored: Stored, implied: Expectations, numbers: Sequence[int], sources: Set[int], targets: Set[int]
+    stored: Stored, expectations: Expectations, numbers: Sequence[int], sources: Set[int], targets: Set[int]
 ) -> Iterator[CellView]:
     for index, a in enumerate(numbers):
         for to, b in enumerate(numbers):
-            pair = next(implied.pairs_of(a, b), None)
+            pair = next(expectations.pairs_of(a, b), None)
             if pair is None:
                 continue
-            verdicts = implied.verdicts(*pair)
+            verdicts = expectations.verdicts(*pair)
             if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
                 continue
-            lines = [decided_by(stored, implied, pair, verdict) for verdict in verdicts]
+            lines = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]
             yield CellView(
                 source=index,
                 to=to,
-                pairs=implied.count(a, b),
+                pairs=expectations.count(a, b),
                 reaches=tuple(verdict.reaches for verdict in verdicts),
                 why=tuple(verdict.why.value for verdict in verdicts),
                 reasons=tuple(reason for reason, _ in lines),
@@ -154,32 +158,31 @@ def _build_cells(
 
 
 def decided_by(
-    stored: Stored, implied: Expectations, pair: tuple[str, str], verdict: Verdict
+    stored: Stored, expectations: Expectations, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
     """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
-    source = implied.endpoints[pair[0]]
-    to = implied.endpoints[pair[1]]
+    source, to = (expectations.endpoints[end] for end in pair)
     entity = deciding_entity(verdict, source, to)
     return explain_verdict(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
 
 
 def expectation_views(
-    stored: Stored, implied: Expectations, sources: Collection[str], targets: Collection[str]
+    stored: Stored, expectations: Expectations, sources: Collection[str], targets: Collection[str]
 ) -> Iterator[DifferenceView]:
     """Report where a topology file's `expect` section contradicts the file's networks and ACLs.
 
     VMs that joined a network through libvirt are ignored, because the file does not declare them.
     """
     declared = stored.declared.endpoints().keys()
-    for unmet in find_unmet_expectations(implied):
+    for unmet in find_unmet_expectations(expectations):
         if unmet.source in declared & sources and unmet.to in declared & targets:
             pair = unmet.source, unmet.to
-            verdict = implied.verdicts(*pair)[unmet.traffic]
-            reason, line = decided_by(stored, implied, pair, verdict)
+            verdict = expectations.verdicts(*pair)[unmet.traffic]
+            reason, line = decided_by(stored, expectations, pair, verdict)
             yield DifferenceView(
                 source=unmet.source,
                 to=unmet.to,
-                traffic=implied.traffic[unmet.traffic].text,
+                traffic=expectations.traffic[unmet.traffic].text,
                 expected=verdict.reaches,
                 reason=reason,
                 line=line,

@@ -88,7 +88,7 @@ class Connection:
     The thread calls `on_change` when the cache changes, and `on_leaving` as soon as a domain pauses to
     migrate to another host.
 
-    - The attribute `told` is the cache.
+    - The attribute `cache` holds the last known state of libvirt.
     - The attribute `paused` has the monotonic time and the downtime (ms) of each domain's last migration.
     - The attribute `left` has the UUIDs of the domains that are paused to migrate away, or have done so.
     """
@@ -97,7 +97,7 @@ class Connection:
         self, uri: str, on_change: Callable[[], None], on_leaving: Callable[[], None] | None = None
     ) -> None:
         self.uri = uri
-        self.told = LibvirtState(silent=f"libvirt at {uri} has not answered yet")
+        self.cache = LibvirtState(silent=f"libvirt at {uri} has not answered yet")
         self.paused: dict[str, tuple[float, int]] = {}
         self.left: set[str] = set()
         self.attempted = threading.Event()
@@ -147,7 +147,7 @@ class Connection:
         """
         connection = self._connection
         if connection is None:
-            raise Unreachable(self.told.silent or f"vswitchctl is not connected to libvirt at {self.uri}")
+            raise Unreachable(self.cache.silent or f"vswitchctl is not connected to libvirt at {self.uri}")
         return connection.lookupByUUIDString(uuid)
 
     def look_again(self, uuids: Collection[str]) -> None:
@@ -289,7 +289,7 @@ class Connection:
     def _await_work(self) -> bool:
         """Wait until a read or a reconnection is due. Return False if the connection is being closed."""
         # No event announces that a stopped virtnetworkd is back.
-        lacks_networks = bool(self.told.networks and self._networks and self._networks.is_unavailable)
+        lacks_networks = bool(self.cache.networks and self._networks and self._networks.is_unavailable)
         retry_interval = MAX_RETRY_INTERVAL if self._failing or lacks_networks else None
         with self._wake:
             if self._connection is None:
@@ -333,9 +333,9 @@ class Connection:
             self._leaving = set()
             self._answered = False
         state = self._mark_paused(leaving)
-        has_left = state is not self.told
+        has_left = state is not self.cache
         if has_left:
-            self.told = state
+            self.cache = state
             self._on_leaving()
         if read_all:
             self._listed = list_domains(self._connection)
@@ -388,12 +388,12 @@ class Connection:
         LOG.info("connected to libvirt at %s", self.uri)
 
     def _fail(self, why: str) -> None:
-        if not self.told.silent:
+        if not self.cache.silent:
             LOG.warning("libvirt at %s: %s", self.uri, why)
         self._disconnect()
         self._publish(
             LibvirtState(
-                self.told.domains, self.told.networks, f"libvirt at {self.uri} does not answer: {why}"
+                self.cache.domains, self.cache.networks, f"libvirt at {self.uri} does not answer: {why}"
             )
         )
         self.attempted.set()
@@ -418,25 +418,25 @@ class Connection:
         with self._wake:
             self._loss_reason = ""
 
-    def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
+    def _publish(self, state: LibvirtState, *, is_new: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.
 
         With `is_new=True`, always call `on_change`.
         """
-        if is_new or told != self.told:
-            self.told = told
+        if is_new or state != self.cache:
+            self.cache = state
             self._on_change()
 
     def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
         """Return a copy of the cache, with the given running domains marked as paused for migration."""
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
-            for uuid, domain in self.told.domains.items()
+            for uuid, domain in self.cache.domains.items()
             if uuid in leaving and domain.runs
         }
         if not paused_domains:
-            return self.told
-        return replace(self.told, domains={**self.told.domains, **paused_domains})
+            return self.cache
+        return replace(self.cache, domains={**self.cache.domains, **paused_domains})
 
     def _read(self, uuids: Collection[str], existing: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
@@ -444,13 +444,13 @@ class Connection:
         The optional argument `existing` has the names of all domains by UUID, so that deleted domains can be
         removed from the cache.
         """
-        cached = self.told.domains
+        cached = self.cache.domains
         if existing is None:
             domains = dict(cached)
         else:
             domains = {uuid: cached[uuid] for uuid in existing if uuid in cached}
         if self._readers is None:
-            return self.told
+            return self.cache
         results, pending = self._readers.read(uuids)
         for uuid, name in (existing or {}).items():
             if uuid in pending and uuid not in domains:
@@ -461,11 +461,11 @@ class Connection:
             elif uuid not in pending or not has_resumed(domains.get(uuid), domain):
                 domains[uuid] = domain
         self._failing = frozenset(uuid for uuid, domain in domains.items() if domain.unread) - pending
-        return LibvirtState(domains, self.told.networks)
+        return LibvirtState(domains, self.cache.networks)
 
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
-        former = self.told.domains.get(uuid)
+        former = self.cache.domains.get(uuid)
         listed = self._listed.get(uuid)
         domain = read_domain(connection, self.uri, uuid, former, self._coming, listed)
         # Clear the "incoming migration" state of a domain that is neither starting nor migrating.
@@ -480,10 +480,10 @@ class Connection:
         """Return the UUIDs of the domains that have started since they were last read."""
         running = self._connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
         running_now = {handle.UUIDString() for handle in running}
-        known_to_run = {domain.uuid for domain in self.told.domains.values() if domain.active}
+        known_to_run = {domain.uuid for domain in self.cache.domains.values() if domain.active}
         return running_now - known_to_run
 
     def _read_networks(self) -> dict[str, LibvirtNetwork]:
         """Read libvirt's networks, or return the cached networks if libvirt cannot list them."""
         networks = self._networks.read() if self._networks else None
-        return self.told.networks if networks is None else networks
+        return self.cache.networks if networks is None else networks

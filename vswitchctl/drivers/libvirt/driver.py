@@ -85,7 +85,7 @@ class LibvirtDriver:
 
         If nothing has changed, the result is the same object as in the previous call.
         """
-        states = tuple(connection.told for connection in self._connections)
+        states = tuple(connection.cache for connection in self._connections)
         with self._lock:
             cached_states, _ = self._cache
             # Comparing with `is` is enough, because each change in libvirt creates a new LibvirtState object.
@@ -118,7 +118,7 @@ class LibvirtDriver:
         Call this method if the host's TAP devices do not match the cached domains.
         """
         for connection in self._connections:
-            connection.look_again(uuids & connection.told.domains.keys())
+            connection.look_again(uuids & connection.cache.domains.keys())
 
     def ask_incoming(self, domain: Domain) -> None:
         """Check in the background whether a starting domain is migrating from another host.
@@ -134,7 +134,7 @@ class LibvirtDriver:
         """
         deadline = time.monotonic() + timeout
         for connection in self._connections:
-            own_uuids = None if uuids is None else uuids & connection.told.domains.keys()
+            own_uuids = None if uuids is None else uuids & connection.cache.domains.keys()
             if own_uuids is None or own_uuids:
                 connection.refresh(max(0.0, deadline - time.monotonic()), own_uuids)
 

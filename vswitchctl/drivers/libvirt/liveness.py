@@ -38,7 +38,7 @@ def _call(connection: Connection, result: Future[str]) -> None:
     handle = connection.handle
     if handle is None:
         result.set_result(
-            connection.told.silent.partition("does not answer: ")[2]
+            connection.cache.silent.partition("does not answer: ")[2]
             or "the daemon is not connected to libvirt"
         )
         return

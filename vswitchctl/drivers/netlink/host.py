@@ -19,9 +19,9 @@ class Contents:
     - `addresses` has the IP addresses that vswitchctl added, by ifindex.
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
-    - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
+    - `non_tap_version` is a version token for the cache. Updates of TAP devices do not change it.
     - `global_addresses` has the root namespace's global IP addresses, except those of host ports.
-    - `given` is the subset of `global_addresses` that vswitchctl added.
+    - `added_addresses` is the subset of `global_addresses` that vswitchctl added.
     - `external` is the node of a namespace that belongs to another program.
     """
 
@@ -32,9 +32,9 @@ class Contents:
     nsid: int | None = None
     by_index: dict[int, Link] = field(default_factory=dict)
     forwarding: bool = False
-    but_taps: object = field(default_factory=object, compare=False)
+    non_tap_version: object = field(default_factory=object, compare=False)
     global_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
-    given: Mapping[int, frozenset[str]] = field(default_factory=dict)
+    added_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     root: bool = False
     external: Owner | None = None
 

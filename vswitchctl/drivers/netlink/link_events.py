@@ -61,7 +61,7 @@ def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
         link.name,
         link.alias,
         link.promiscuous,
-        *(_link_settings(link) if link.promiscuous or link.index in contents.given else ()),
+        *(_link_settings(link) if link.promiscuous or link.index in contents.added_addresses else ()),
     )
 
 

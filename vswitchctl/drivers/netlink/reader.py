@@ -72,7 +72,7 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         by_index=by_index,
         forwarding=has_tun and _is_forwarding(namespace),
         global_addresses=_by_index(global_addresses),
-        given=own_addresses,
+        added_addresses=own_addresses,
         root=is_root,
     )
 
@@ -93,13 +93,13 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
     """
     by_index = dict(before.by_index)
     unchecksummed = set(before.unchecksummed)
-    but_taps = before.but_taps
+    non_tap_version = before.non_tap_version
     for index in indexes:
         former = by_index.pop(index, None)
         link = _read_link(channel, index)
         for device in filter(None, (former, link)):
             if device.kind == "veth" and not (device.is_host_side or index in before.global_addresses):
-                but_taps = object()  # A new version token makes `Assembler` find the veth pairs again.
+                non_tap_version = object()  # A new version token makes `Assembler` find the veth pairs again.
             elif device.kind != TAP or device.tun:
                 return None
         unchecksummed.discard(index)
@@ -109,7 +109,11 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
                 unchecksummed.add(index)
     links = {link.name: link for link in by_index.values()}
     return replace(
-        before, by_index=by_index, links=links, unchecksummed=frozenset(unchecksummed), but_taps=but_taps
+        before,
+        by_index=by_index,
+        links=links,
+        unchecksummed=frozenset(unchecksummed),
+        non_tap_version=non_tap_version,
     )
 
 
@@ -234,7 +238,10 @@ class Assembler:
         `contents` holds the state of the managed namespaces. `names` lists all other entries in /run/netns,
         such as the namespaces of other programs.
         """
-        inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
+        inputs = (
+            *contents,
+            *(namespace_contents.non_tap_version for namespace_contents in contents.values()),
+        )
         if self._veth_pairs is None or self._veth_inputs != inputs:
             self._veth_pairs = find_veth_pairs(contents)
             self._veth_inputs = inputs
@@ -312,7 +319,7 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
     for link in root.links.values():
         addresses = root.global_addresses.get(link.index, empty)
         if addresses or (link.owner is None and link.kind != TAP):
-            own_addresses = root.given.get(link.index, empty)
+            own_addresses = root.added_addresses.get(link.index, empty)
             peer_names = frozenset(peers.get(link.index, empty))
             yield (
                 link.name,

@@ -67,7 +67,7 @@ class Work:
     def has_failed(self, change: Change) -> bool:
         return id(change) in self._failed
 
-    def good(self, changes: Iterable[Change]) -> Iterator[Change]:
+    def not_failed(self, changes: Iterable[Change]) -> Iterator[Change]:
         """Yield the changes that have not failed so far."""
         return (change for change in changes if id(change) not in self._failed)
 

@@ -102,7 +102,7 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         restored.append(change)
     work.send(ROOT, batch)
     alias_removals = Batch()
-    for change in work.good(restored):
+    for change in work.not_failed(restored):
         alias_removals.add(change, message.set_link(str(change.key), alias=""), DEVICE_GONE_ERRNOS)
     work.send(ROOT, alias_removals)
     # Delete the nftables table once no other TAP device is attached to Open vSwitch.

@@ -55,7 +55,7 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         batch.add(change, message.set_link(spec.device, up=True))
         device, *bridge_indexes = [root.links[name].index for name in names]
         present = root.global_addresses.get(device, frozenset())
-        added_by_us = root.given.get(device, frozenset())
+        added_by_us = root.added_addresses.get(device, frozenset())
         foreign = present - added_by_us  # Addresses that another program has added are left alone.
         set_addresses(change, device, spec.on_device - foreign, added_by_us, batch)
         for index in bridge_indexes:
@@ -65,7 +65,7 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
         _set_routes(change, former_routes, spec.kernel_routes, batch)
     work.send(ROOT, batch)
-    for change in work.good(change for change in changes if change.key in bridges):
+    for change in work.not_failed(change for change in changes if change.key in bridges):
         index, previous_addresses = bridges[change.key]
         for address in change.desired.addresses:
             timeout = 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
@@ -111,7 +111,7 @@ def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
     for change in changes:
         device = work.host.link(ROOT, change.observed.device)
         if device is not None:
-            added_by_us = work.host.contents[ROOT].given.get(device.index, frozenset())
+            added_by_us = work.host.contents[ROOT].added_addresses.get(device.index, frozenset())
             _set_routes(change, change.observed.kernel_routes, frozenset(), batch)
             set_addresses(change, device.index, frozenset(), added_by_us, batch)
     work.send(ROOT, batch)

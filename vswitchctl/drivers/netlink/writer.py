@@ -99,7 +99,7 @@ class Writer(Work):
                 new.append(change)
         if new:
             run_in_thread(lambda: self._make_namespaces(new))
-        for change in self.good(changes):
+        for change in self.not_failed(changes):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
     def _open_external_namespace(self, change: Change) -> None:
@@ -179,12 +179,12 @@ class Writer(Work):
     def _set_linux_bridges(self, changes: Sequence[Change]) -> None:
         creations = Batch()
         batch = Batch()
-        for change in self.good(changes):
+        for change in self.not_failed(changes):
             if id(change) not in self._placement.bridges:
                 creations.add(change, message.new_bridge(str(change.key), change.desired.mtu))
         self.send(ROOT, creations, describe_creation_error)
-        self._protect({str(change.key): HostFilter.ALL for change in self.good(changes)})
-        for change in self.good(changes):
+        self._protect({str(change.key): HostFilter.ALL for change in self.not_failed(changes)})
+        for change in self.not_failed(changes):
             spec: LinuxBridgeSpec = change.desired
             name = str(change.key)
             batch.add(change, message.disable_link_local(name), NO_IPV6_ERRNOS)
@@ -204,21 +204,21 @@ class Writer(Work):
         links = self.host.contents[ROOT].links.values()
         existing = {link.name for link in links if link.kind == "bridge"}
         requested = {str(change.key) for change in changes}
-        succeeded = {str(change.key) for change in self.good(changes)}
+        succeeded = {str(change.key) for change in self.not_failed(changes)}
         self._ready_bridges = (existing - requested) | succeeded
 
     def _set_veths(self, changes: Sequence[Change]) -> None:
-        ready = [change for change in self.good(changes) if self._check_namespaces_and_bridges(change)]
+        ready = [change for change in self.not_failed(changes) if self._check_namespaces_and_bridges(change)]
         self._create_pairs([change for change in ready if id(change) not in self._placement.pairs])
         self._protect(dict(self._end_filters(ready)))
         batches = defaultdict[str, Batch](Batch)
-        for change in self.good(ready):
+        for change in self.not_failed(ready):
             for end in _ends(change):
                 self._set_end(change, end, batches[end.namespace])
         # Configure the root namespace first, so that veth peers have a carrier as soon as they come up.
         for namespace in sorted(batches):
             self.send(namespace, batches[namespace])
-        for change in self.good(ready):
+        for change in self.not_failed(ready):
             for end in _ends(change):
                 self._set_checksum(change, end)
         self.done(len(changes))
@@ -230,7 +230,7 @@ class Writer(Work):
         has joined the Open vSwitch kernel datapath.
         """
         root = self.host.contents[ROOT]
-        for change in self.good(changes):
+        for change in self.not_failed(changes):
             if is_host_port(change.owner):
                 continue
             reused = self._placement.pairs.get(id(change), ())

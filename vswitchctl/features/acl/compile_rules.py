@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.compiler.port_masks import port_masks
@@ -43,34 +43,59 @@ WHOLE_MAC = (1 << 48) - 1
 WHOLE_TAG = (1 << 16) - 1
 WHOLE_NUMBER = (1 << 32) - 1
 
+_OF_MAC = 0
+"""The family of an address term that matches a MAC address."""
+
 NO_TAGS: Mapping[str, int] = MappingProxyType({})
 
 
-CachedRule = tuple[tuple[object, ...], AclRule]
-"""A cache entry for one ACL rule, as a pair (compiler inputs, compiled rule)."""
+class _CachedRule(NamedTuple):
+    """A compiled ACL rule, and the rule from the topology that it was compiled from."""
+
+    rule: Rule
+    compiled: AclRule
+
+    def is_valid(self, rule: Rule, peers: tuple[AddressTerm, ...] | None, conjunction: int) -> bool:
+        # A comparison of tuples is fast, because it skips the parts that are the same object.
+        return (self.rule, self.compiled.peers, self.compiled.conjunction) == (rule, peers, conjunction)
+
+
+class _CachedPeer(NamedTuple):
+    """The addresses of a rule's source or destination, and the group that they were read from, if any."""
+
+    group: Group | None
+    terms: tuple[AddressTerm, ...]
+
+
+class _SetInputs(NamedTuple):
+    """The ID of a list of ACLs, and for each of its ACLs the sequence numbers and the rules."""
+
+    number: int
+    rule_places: tuple[tuple[int, ...], ...]
+    acls: tuple[object, ...]
 
 
 class _CachedSet(NamedTuple):
     """A compiled list of ACLs, cached together with its inputs so that changes can be detected.
 
-    - `made_of` contains the ID of the list, the sequence numbers of the rules, and the ACL definitions.
     - `groups` contains the address groups that the rules use.
     - `conjunctions` contains the rules' hashed OpenFlow conjunction IDs, or None after a hash collision.
     - `rules` contains the compiled rules, keyed by ACL name and sequence number.
     """
 
-    made_of: tuple[object, ...]
+    inputs: _SetInputs
     groups: Mapping[str, Group | None]
     conjunctions: frozenset[int] | None
-    rules: Mapping[tuple[str, int], CachedRule]
+    rules: Mapping[tuple[str, int], _CachedRule]
     acl_set: AclSet
 
-    def holds(self, made_of: tuple[object, ...], topology: Topology) -> bool:
+    def is_valid(self, inputs: _SetInputs, topology: Topology) -> bool:
         """Check whether the cached rule set is still valid, which is the case if no input has changed."""
         # Compare the ID and the sequence numbers by value, and the large ACL definitions by identity.
         return (
-            self.made_of[:2] == made_of[:2]
-            and same(self.made_of[2:], made_of[2:])
+            self.inputs.number == inputs.number
+            and self.inputs.rule_places == inputs.rule_places
+            and same(self.inputs.acls, inputs.acls)
             and all(topology.groups.get(name) is group for name, group in self.groups.items())
         )
 
@@ -81,7 +106,7 @@ class AclSets:
     def __init__(self) -> None:
         self._layout: tuple[object, ...] = ()
         self._tags = NO_TAGS
-        self._peers: dict[tuple[Peer, bool], tuple[object, tuple[AddressTerm, ...]]] = {}
+        self._peers: dict[tuple[Peer, bool], _CachedPeer] = {}
         self._sets: dict[Names, _CachedSet] = {}
         self._last_result: tuple[AclSet, ...] = ()
 
@@ -107,15 +132,15 @@ class AclSets:
         sets = dict[Names, _CachedSet]()
         for names, number in numbers.items():
             rule_places = tuple(tuple(rule_sequence_numbers(topology.acls, places, name)) for name in names)
-            inputs = number, rule_places, *(topology.acls[name] for name in names)
+            inputs = _SetInputs(number, rule_places, acls=tuple(topology.acls[name] for name in names))
             cached = self._sets.get(names)
             if (
                 cached is None
-                or not cached.holds(inputs, topology)
+                or not cached.is_valid(inputs, topology)
                 or (layout_changed and self._has_outdated_peers(topology, cached))
                 or not conjunctions.take(cached.conjunctions)
             ):
-                cached = self._compile_set(topology, names, inputs, rule_places, conjunctions)
+                cached = self._compile_set(topology, names, inputs, conjunctions)
             sets[names] = cached
         self._sets = sets
         acl_sets = tuple(cached.acl_set for cached in sets.values())
@@ -126,44 +151,47 @@ class AclSets:
     def _has_outdated_peers(self, topology: Topology, cached: _CachedSet) -> bool:
         """Check whether the addresses of a source or destination in a cached rule set have changed."""
         return any(
-            compiled.peers is not None and compiled.peers != self._terms(topology, cast(Rule, inputs[0]))
-            for inputs, compiled in cached.rules.values()
+            compiled.peers is not None and compiled.peers != self._terms(topology, rule)
+            for rule, compiled in cached.rules.values()
         )
 
     def _compile_set(
         self,
         topology: Topology,
         names: Names,
-        made_of: tuple[object, ...],
-        rule_places: tuple[tuple[int, ...], ...],
+        inputs: _SetInputs,
         conjunctions: HashedNumberAllocator,
     ) -> _CachedSet:
         """Compile a list of ACLs into a rule set. Reuse each cached rule whose inputs have not changed."""
         previous = self._sets.get(names)
-        rules = dict[tuple[str, int], CachedRule]()
+        rules = dict[tuple[str, int], _CachedRule]()
         groups = dict[str, Group | None]()
         conjunction_ids = set[int]()
         is_collision_free = True
-        for rank, (name, numbers) in enumerate(zip(names, rule_places, strict=True)):
+        for rank, (name, numbers) in enumerate(zip(names, inputs.rule_places, strict=True)):
             for rule, place in zip(topology.acls[name], numbers, strict=True):
                 number = conjunctions.of(*names, name, place)
                 conjunction_ids.add(number)
                 is_collision_free &= number == hash32(*names, name, place)
-                inputs = rule, self._terms(topology, rule), number
+                peers = self._terms(topology, rule)
                 cached = previous.rules.get((name, place)) if previous is not None else None
-                if cached is None or cached[0] != inputs:
-                    cached = inputs, _compile_rule(topology, name, rank, place, *inputs)
+                if cached is None or not cached.is_valid(rule, peers, number):
+                    cached = _CachedRule(
+                        rule, _compile_rule(topology, name, rank, place, rule, peers, number)
+                    )
                 rules[name, place] = cached
                 if rule.peer.group is not None:
                     groups[rule.peer.group] = topology.groups.get(rule.peer.group)
-        compiled_rules = tuple(rule for _, rule in rules.values())
+        compiled_rules = tuple(cached.compiled for cached in rules.values())
         acl_set = None if previous is None else previous.acl_set
-        if acl_set is None or acl_set.number != made_of[0] or not same(acl_set.rules, compiled_rules):
-            acl_set = AclSet(
-                cast(int, made_of[0]), Owner(topology.name, Section.ACLS.id(names[0])), compiled_rules
-            )
+        if acl_set is None or acl_set.number != inputs.number or not same(acl_set.rules, compiled_rules):
+            acl_set = AclSet(inputs.number, Owner(topology.name, Section.ACLS.id(names[0])), compiled_rules)
         return _CachedSet(
-            made_of, groups, frozenset(conjunction_ids) if is_collision_free else None, rules, acl_set
+            inputs=inputs,
+            groups=groups,
+            conjunctions=frozenset(conjunction_ids) if is_collision_free else None,
+            rules=rules,
+            acl_set=acl_set,
         )
 
     def _terms(self, topology: Topology, rule: Rule) -> tuple[AddressTerm, ...] | None:
@@ -177,13 +205,13 @@ class AclSets:
             return None
         group = topology.groups.get(peer.group) if peer.group is not None else None
         cached = self._peers.get((peer, denies))
-        if cached is None or cached[0] is not group:
+        if cached is None or cached.group is not group:
             terms = list(_peer_terms(topology, peer, denies=denies))
             if denies:
                 terms += _link_local_terms(topology, peer, self._tags)
-            cached = group, tuple(remove_covered_terms(terms))
+            cached = _CachedPeer(group, tuple(remove_covered_terms(terms)))
             self._peers[peer, denies] = cached
-        return cached[1]
+        return cached.terms
 
 
 def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:
@@ -201,11 +229,13 @@ def _compile_rule(
     peers: tuple[AddressTerm, ...] | None,
     conjunction: int,
 ) -> AclRule:
+    """Compile the rule with the sequence number `place`. `rank` is the position of its ACL in the list."""
     protocol = rule.protocol
+    position_in_set = MAX_RULES * rank + place - 1
     return AclRule(
         Owner(topology.name, Section.ACLS.id(acl)),
         place,
-        MAX_RULES * rank + place - 1,
+        position_in_set,
         inbound=rule.direction == "in",
         allow=rule.action == "allow",
         stateful=rule.stateful,
@@ -260,7 +290,7 @@ def _endpoint_terms(topology: Topology, end: str) -> Iterator[AddressTerm]:
     if interface is not None and interface.ip:
         yield from map(address_term, map(host_range, interface.ip))
     else:
-        yield AddressTerm(0, mac_number(topology.endpoint_mac(end)), WHOLE_MAC)
+        yield AddressTerm(_OF_MAC, mac_number(topology.endpoint_mac(end)), WHOLE_MAC)
 
 
 def _link_local_terms(topology: Topology, peer: Peer, tags: Mapping[str, int]) -> Iterator[AddressTerm]:
@@ -273,13 +303,14 @@ def _link_local_terms(topology: Topology, peer: Peer, tags: Mapping[str, int]) -
     for end in peer_ends(topology, peer):
         interface = topology.interface(end)
         if interface is not None:
+            # For an interface without IP addresses, `_endpoint_terms` already matches the MAC address.
             own_macs = [topology.endpoint_mac(end)] if interface.ip else []
             for mac in (*own_macs, *(pair.mac for pair in interface.allowed if pair.mac)):
                 yield AddressTerm(LINK_LOCAL_OF_MAC, mac_number(mac), WHOLE_MAC)
 
 
-def address_term(found: Range) -> AddressTerm:
-    return AddressTerm(found.version, found.address, found.mask)
+def address_term(prefix: Range) -> AddressTerm:
+    return AddressTerm(prefix.version, prefix.address, prefix.mask)
 
 
 def remove_covered_terms(terms: Iterable[AddressTerm]) -> list[AddressTerm]:

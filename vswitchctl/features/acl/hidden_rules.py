@@ -1,6 +1,10 @@
 """Find shadowed ACL rules, which never apply because earlier rules match all of their traffic.
 
 The search subtracts the traffic of earlier rules from each rule. If nothing is left, the rule is shadowed.
+
+A peer is the remote side that a rule names, and a service is a protocol with a port. `Policy` gives each peer
+two adjacent bits. The lower bit means that a packet matches the peer. The higher bit means that it matches
+only as link-local IPv6 traffic, which counts for rules that deny.
 """
 
 from __future__ import annotations
@@ -62,7 +66,9 @@ class _Search:
     def __init__(self, topology: Topology, peers: Iterable[Peer]) -> None:
         self._topology = topology
         self._work = Work(BASE_STEPS + STEPS_PER_RULE * sum(map(len, topology.acls.values())))
-        self._policy = Policy(topology, list(_list_named(topology, peers)), self._work, topology.acls)
+        self._policy = Policy(
+            topology, list(_list_named_interfaces(topology, peers)), self._work, topology.acls
+        )
 
     def list_entries(self, acl: str) -> list[Entry]:
         entries = (*self._policy.filter((acl,), "in").entries, *self._policy.filter((acl,), "out").entries)
@@ -75,10 +81,11 @@ class _Search:
         """
         rule = self._topology.acls[entry.acl][entry.number - 1]
         filters = [self._policy.filter((acl,), rule.direction) for acl in (*earlier_acls, entry.acl)]
-        # Most rules need no addresses, because it does not matter which other peers a packet matches.
-        hiding = self._cover(entry, filters, _EVERY_PEER, entry.services)
-        only_own_peer = entry.bits & ~(entry.bits >> 1)
-        if not hiding or hiding == self._cover(entry, filters, only_own_peer, entry.services):
+        # Try the two extremes first: a packet that matches every peer, and one that matches only the rule's
+        # own peer. For most rules, this settles the question without a look at the addresses.
+        hiding = self._deciding_rules(entry, filters, _EVERY_PEER, entry.services)
+        only_own_peer = entry.bits & ~(entry.bits >> 1)  # Keep only the higher bit if the rule has two.
+        if not hiding or hiding == self._deciding_rules(entry, filters, only_own_peer, entry.services):
             return hiding
         hiding = set()
         seen = set[tuple[int, int]]()
@@ -86,45 +93,52 @@ class _Search:
             services = entry.services & OF_VERSION[version]
             if services and (version, bits) not in seen:
                 seen.add((version, bits))
-                covering = self._cover(entry, filters, bits, services)
-                if not covering:
-                    return covering
-                hiding |= covering
+                deciding = self._deciding_rules(entry, filters, bits, services)
+                if not deciding:
+                    return deciding
+                hiding |= deciding
         return hiding
 
-    def _cover(self, entry: Entry, filters: Sequence[Filter], bits: int, services: Ranges) -> set[RuleId]:
-        """Return the rules that decide some services for a peer, or nothing if `entry` is among them."""
-        covering = set[RuleId]()
-        # The last service shows at once that a range extends the earlier ones.
-        if _first_entry(filters, bits, services.edges[-1] - 1) is entry:
-            return covering
+    def _deciding_rules(
+        self, entry: Entry, filters: Sequence[Filter], bits: int, services: Ranges
+    ) -> set[RuleId]:
+        """Return the rules that decide the `services` of a packet that matches the peers in `bits`.
+
+        Return an empty set if `entry` itself decides one of the services, because it is then reachable.
+        """
+        deciding = set[RuleId]()
+        # Check the highest service first, which is a shortcut if a port range extends those of earlier rules.
+        highest_service = services.edges[-1] - 1
+        if _first_entry(filters, bits, highest_service) is entry:
+            return deciding
         while services:
+            # The divisors convert the sizes into steps of roughly equal cost.
             self._work.spend(1 + len(filters) // 4 + len(services.edges) // 64)
             first = _first_entry(filters, bits, services.edges[0])
             if first is entry:
                 return set()
-            covering.add(RuleId(first.acl, first.number - 1))
+            deciding.add(RuleId(first.acl, first.number - 1))
             services -= first.services
-        return covering
+        return deciding
 
     def _list_remotes(self, entry: Entry, peer: Peer, filters: Sequence[Filter]) -> Iterator[tuple[int, int]]:
-        """Yield the IP version and the fewest bits of each kind of packet that matches a rule's peer."""
+        """Yield the IP version and the unavoidable peer bits of each kind of packet of a rule's peer."""
         for addresses, identity in self._list_identities(entry, peer):
             for start, stop in addresses.pairs():
                 address = start
                 while address < stop:
                     self._work.spend(1 + len(filters) // 4)
                     bits = identity
-                    following = stop
+                    segment_stop = stop
                     for rules in filters:
-                        own_bits, own_stop = rules.find_segment(address)
-                        bits |= own_bits
-                        following = min(following, own_stop)
+                        filter_bits, filter_stop = rules.find_segment(address)
+                        bits |= filter_bits
+                        segment_stop = min(segment_stop, filter_stop)
                     yield version_of(address), bits
-                    address = following
+                    address = segment_stop
 
     def _list_identities(self, entry: Entry, peer: Peer) -> Iterator[tuple[Ranges, int]]:
-        """Yield the addresses that a peer may use, with the bits that do not follow from them."""
+        """Yield the addresses that a peer may use, with the peer bits that it has whatever its address is."""
         policy = self._policy
         yield policy.addresses_of(entry), 0
         for name in peer.dns or ():
@@ -137,14 +151,15 @@ class _Search:
             identity = policy.label_bits(label) | lowest_peer_bit
             yield possible, identity
             if not entry.allows:
-                yield LINK_LOCAL, identity << 1 | policy.link_local_bits(network)
+                link_local_identity = identity << 1
+                yield LINK_LOCAL, link_local_identity | policy.link_local_bits(network)
 
 
 def _first_entry(filters: Sequence[Filter], bits: int, service: int) -> Entry:
     return next(filter(None, (rules.first_entry(bits, service) for rules in filters)))
 
 
-def _list_named(topology: Topology, peers: Iterable[Peer]) -> Iterator[Station]:
+def _list_named_interfaces(topology: Topology, peers: Iterable[Peer]) -> Iterator[Station]:
     """Yield the interfaces that the peers name, without their automatic addresses, which may change."""
     for end in {end for peer in peers for end in peer_members(topology, peer)}:
         interface = topology.interface(end)
@@ -183,10 +198,11 @@ def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> It
 
     The topology must be valid. Raise SearchLimitReached if the search needs too many steps.
     """
-    predecessors = defaultdict[str, dict[tuple[str, ...], None]](dict)
+    # For each ACL, collect the lists of ACLs that precede it. The inner dict serves as an ordered set.
+    earlier_acl_lists = defaultdict[str, dict[tuple[str, ...], None]](dict)
     for acl_list in dict.fromkeys(acl_lists):
         for position, acl in enumerate(acl_list):
-            predecessors[acl][acl_list[:position]] = None
+            earlier_acl_lists[acl][acl_list[:position]] = None
     peers = {rule.peer for rules in topology.acls.values() for rule in rules}
     if len(peers) > MAX_PEERS:
         raise SearchLimitReached(RuleId(next(iter(topology.acls)), 0))
@@ -196,10 +212,10 @@ def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> It
         try:
             for entry in search.list_entries(acl):
                 rule_id = RuleId(acl, entry.number - 1)
-                hiding = search.hiding_rules(entry, ())
-                is_first_in_a_list = () in predecessors[acl]
+                hiding = search.hiding_rules(entry, earlier_acls=())
+                is_first_in_a_list = () in earlier_acl_lists[acl]
                 if not hiding and not is_first_in_a_list:
-                    hiding = _hiding_in_all_lists(search, entry, predecessors[acl])
+                    hiding = _hiding_in_all_lists(search, entry, earlier_acl_lists[acl])
                 if hiding:
                     yield HiddenRule(rule_id, tuple(sorted(hiding)))
         except TooMuchWork:
@@ -207,10 +223,10 @@ def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> It
 
 
 def _hiding_in_all_lists(
-    search: _Search, entry: Entry, predecessors: Iterable[tuple[str, ...]]
+    search: _Search, entry: Entry, earlier_acl_lists: Iterable[tuple[str, ...]]
 ) -> set[RuleId]:
     hiding = set[RuleId]()
-    for earlier_acls in predecessors:
+    for earlier_acls in earlier_acl_lists:
         hiding_here = search.hiding_rules(entry, earlier_acls)
         if not hiding_here:
             return set()

@@ -64,7 +64,7 @@ def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow
                 continue
             port = _PORT_PATTERN.search(describe(Flow(flow.key, flow.value)).match_text)
             number = int(port[1], 0) if port else 0
-            behind = names.behind.get((bridge, number))
+            behind = names.port_peers.get((bridge, number))
             owner = names.port_owners.get((bridge, number))
             if behind is None or owner is None or owner.topology not in names.intent:
                 continue

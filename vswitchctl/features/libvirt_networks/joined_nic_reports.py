@@ -32,10 +32,16 @@ LOG = logging.getLogger(__name__)
 SETTLED = scaled(60.0)
 """The grace period for handing a VM's NIC records over to its new host, in seconds.
 
-The VM's holder keeps its records during this period.
+The holder, which is the host whose record of a NIC counts, keeps its records during this period.
 """
 
 _WARNING = ". Warning: "
+
+_NicKey = tuple[str, str]
+"""The UUID of a VM and the MAC address of one of its NICs."""
+
+_TimerKey = tuple[str, str]
+"""The subject of a grace period: a NIC, a VM with its new host, or a topology with a refused claim."""
 
 
 class JoinedNicReporter(Worker, Watcher):
@@ -52,9 +58,9 @@ class JoinedNicReporter(Worker, Watcher):
         self._index_records = Latest(NicRecords)
         self._describe_joins = Latest(_describe_joins)
         self._recorded_messages: Mapping[Owner, str] | None = None
-        self._cached_records: dict[tuple[str, str], JoinedNic] = {}
-        self._grace_starts: dict[tuple[str, str], float] = {}
-        self._checked_timers: set[tuple[str, str]] = set()
+        self._cached_records: dict[_NicKey, JoinedNic] = {}
+        self._grace_starts: dict[_TimerKey, float] = {}
+        self._checked_timers: set[_TimerKey] = set()
         self._logged_claims: set[tuple[str, RefusedClaim]] = set()
         self._last_inputs: tuple[object, ...] = ()
         self._last_arrivals: tuple[Arrival, ...] = ()
@@ -86,7 +92,9 @@ class JoinedNicReporter(Worker, Watcher):
         ):
             return None
         records = self._index_records(intent)
-        own_reports = {(row.domain, row.mac): row for row in records.all if row.host == self.host}
+        local_records = {
+            (record.domain, record.mac): record for record in records.all if record.host == self.host
+        }
         networks = list_desired_libvirt_networks(self.host, *intent.values())
         joining = joining_nics(networks, domains, [stored.declared for stored in intent.values()])
         local_nics = {(nic.domain, nic.mac): nic for nic in joining}
@@ -99,9 +107,9 @@ class JoinedNicReporter(Worker, Watcher):
             if self._should_report(nic, domain_by_uuid[nic.domain], locate(nic))
         ]
         nics += [
-            member.nic
-            for key, member in own_reports.items()
-            if key not in local_nics and self._should_keep_report(member, domains, locate(member.nic))
+            record.nic
+            for key, record in local_records.items()
+            if key not in local_nics and self._should_keep_record(record, domains, locate(record.nic))
         ]
         self._log_refused_claims(intent)
         self._grace_starts = {
@@ -109,9 +117,11 @@ class JoinedNicReporter(Worker, Watcher):
         }
         # Removing a host from the cluster deletes its NIC records from the database.
         # Cache the NIC records, so that the VMs keep their IP addresses if this host is removed.
-        self._cached_records |= {key: row for key, row in records.effective.items() if key in local_nics}
+        self._cached_records |= {
+            key: record for key, record in records.effective.items() if key in local_nics
+        }
         self._cached_records = {
-            key: member for key, member in self._cached_records.items() if key in local_nics
+            key: record for key, record in self._cached_records.items() if key in local_nics
         }
         running = {
             domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
@@ -122,6 +132,10 @@ class JoinedNicReporter(Worker, Watcher):
         self._record_join_events(intent)
         self._last_inputs = (domains, intent)
         self._last_arrivals = arrivals
+        return self._seconds_until_next_deadline(started)
+
+    def _seconds_until_next_deadline(self, started: float) -> float | None:
+        """Return when the next grace period ends, or None if there is none. The run began at `started`."""
         if not self._grace_starts:
             return None
         deadlines = [since + SETTLED for since in self._grace_starts.values() if since + SETTLED > started]
@@ -132,24 +146,27 @@ class JoinedNicReporter(Worker, Watcher):
         """Return whether libvirt has migrated a VM away. Its new host may not have reported it yet."""
         return self.loop.domains is not None and self.loop.domains.has_left(domain)
 
-    def _should_report(self, nic: JoiningNic, domain: Domain, where: NicLocation) -> bool:
+    def _should_report(self, nic: JoiningNic, domain: Domain, location: NicLocation) -> bool:
         """Return whether this host should have a database record for a NIC that libvirt reports."""
-        if self.host not in where.reporters:
-            return domain.runs or not (where.reporters and where.is_away)
+        if self.host not in location.reporters:
+            belongs_to_another_host = location.reporters and location.is_away
+            return domain.runs or not belongs_to_another_host
         if domain.active:
             return True
-        if where.holder != self.host:
-            return not where.is_away
-        if where.host == self.host:
-            claimants = where.reporters - {self.host}
+        # From here on, the VM is stopped, and this host already has a record of the NIC.
+        if location.holder != self.host:
+            return not location.is_away
+        if location.host == self.host:
+            # Keep the record if no other host claims the NIC, or if all of those claims are disputed.
+            claimants = location.reporters - {self.host}
             if not claimants or claimants <= self.store.disputed_hosts(nic.topology, nic.domain):
                 return True
-        elif where.host not in where.reporters:
+        elif location.host not in location.reporters:
             # The VM may no longer exist on its new host, for example because it was transient there.
-            if where.is_missing and self._has_grace_period_elapsed((nic.domain, where.host)):
-                self.store.withdraw_handover(nic.topology, where.node)
+            if location.is_missing and self._has_grace_period_elapsed((nic.domain, location.host)):
+                self.store.withdraw_handover(nic.topology, location.node)
             return True
-        return where.is_away and not self._has_grace_period_elapsed((nic.domain, nic.mac))
+        return location.is_away and not self._has_grace_period_elapsed((nic.domain, nic.mac))
 
     def _record_join_events(self, intent: Intent) -> None:
         """Record an event for each local NIC that has joined a network or was refused since the last call.
@@ -163,9 +180,10 @@ class JoinedNicReporter(Worker, Watcher):
             return
         for owner, message in messages.items():
             if previous_messages.get(owner) != message:
+                # A refusal is filed under the VM's node, and a join under the interface.
                 refused = Section.NODES.has(owner.entity)
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
-                self.record_event(NewEvent(kind, message, *owner))
+                self.record_event(NewEvent(kind, message, owner.topology, owner.entity))
                 if _WARNING in message:
                     LOG.warning("%s", message, extra={"topology": owner.topology, "entity": owner.entity})
 
@@ -185,21 +203,22 @@ class JoinedNicReporter(Worker, Watcher):
                     NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, Section.HOSTS.id(claim.host))
                 )
 
-    def _should_keep_report(self, member: JoinedNic, domains: ObservedDomains, where: NicLocation) -> bool:
+    def _should_keep_record(self, record: JoinedNic, domains: ObservedDomains, location: NicLocation) -> bool:
         """Return whether to keep a NIC's database record although libvirt no longer reports the NIC."""
-        domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
+        domain = next((candidate for candidate in domains.domains if candidate.uuid == record.domain), None)
         if domain is not None:
+            # The VM exists, so keep the record only if its list of NICs could not be read.
             return domain.unread and not domain.interfaces
         if domains.silent:  # The VM may still exist in a libvirt that does not reply.
             return True
-        if not where.is_away:
+        if not location.is_away:
             return False
-        # A host that the VM has only passed through must not leave a record that could get the VM back.
-        if self.host not in (where.holder, where.host) and where.host in where.reporters:
+        # The VM has moved on, and its new host has a record. A leftover record here could claim the VM again.
+        if self.host not in (location.holder, location.host) and location.host in location.reporters:
             return False
-        return not self._has_grace_period_elapsed((member.domain, member.mac))
+        return not self._has_grace_period_elapsed((record.domain, record.mac))
 
-    def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
+    def _has_grace_period_elapsed(self, key: _TimerKey) -> bool:
         """Start the grace period timer for `key` if necessary, and return whether it has expired.
 
         The method `_report` cancels any timer that was not checked during its run.
@@ -210,7 +229,9 @@ class JoinedNicReporter(Worker, Watcher):
 
 def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
     """Return the message of an event for each NIC of the host that has joined a network or was refused."""
-    domains = {row.domain for stored in intent.values() for row in stored.joined_nics if row.host == host}
+    domains = {
+        record.domain for stored in intent.values() for record in stored.joined_nics if record.host == host
+    }
     messages = dict[Owner, str]()
     for name, stored in intent.items():
         if not stored.joined_nics:

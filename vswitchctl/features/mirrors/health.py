@@ -138,7 +138,7 @@ class MirrorObserver:
         ovs = read_switch(self._sources.loop, stored, placement(topology)[sensor.bridge])
         if ovs is None:
             return view(health=Health.UNCHECKED, reason=f"the port of sensor {sensor.end} cannot be read")
-        behind = self._sources.read_names().behind
+        behind = self._sources.read_names().port_peers
         ports = [
             key
             for key, ofport in ovs.ofports.items()

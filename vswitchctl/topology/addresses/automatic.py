@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from types import MappingProxyType
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.derived import derived
@@ -54,6 +54,15 @@ class NoAddressLeft(Conflict):
         self.end = end
 
 
+class _Unassigned(NamedTuple):
+    """An interface that needs a new address from a pool."""
+
+    end: str
+    network: str
+    mac: str
+    pool: SubnetPool
+
+
 class NetworkAddresses:
     """Tracks the used IP addresses of one network, and assigns free addresses to new interfaces."""
 
@@ -81,8 +90,8 @@ class NetworkAddresses:
     def allows(self, mac: str, address: str) -> bool:
         """Check whether an interface could keep an address, because it is neither blocked nor held."""
         pools = self._pools.group_by_pool([address]) if self._pools else {}
-        kept = (pool.held(mac, [address], self._holders) for pool in pools)
-        return strip_prefix_length(address) in map(strip_prefix_length, kept)
+        offered = (pool.held(mac, [address], self._holders) for pool in pools)
+        return strip_prefix_length(address) in map(strip_prefix_length, offered)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
@@ -93,6 +102,7 @@ class NetworkAddresses:
         if self._pools is None:
             return ()
         kept_by_pool = self._pools.group_by_pool(kept)
+        # Release the interface's own addresses first, so that it can choose them again.
         for address in map(strip_prefix_length, kept):
             if self._holders.get(address) == holder:
                 del self._holders[address]
@@ -115,6 +125,7 @@ def _has_automatic_interface(topology: Topology) -> bool:
     """
     nodes = topology.nodes.values()
     by_node = [node.__dict__["interfaces"] for node in nodes if "interfaces" in node.__dict__]
+    # `chosen` is None for an interface without `ip: auto`.
     chosen = {interface.chosen for interface in chain.from_iterable(map(dict.values, by_node))}
     return not chosen <= {None}
 
@@ -147,6 +158,7 @@ def with_chosen_addresses(
     declared_macs = set(macs.values())
     used = defaultdict[str, set[str]](set)
     taken_by_mac = defaultdict[tuple[str, str], list[str]](list)
+    # A taken address is offered to the interface that has its MAC address. Without one, it is unavailable.
     for (network, address), mac in taken.items():
         if mac in declared_macs:
             taken_by_mac[network, mac].append(address)
@@ -157,7 +169,7 @@ def with_chosen_addresses(
             map(strip_prefix_length, interface.declared_ip if end in automatic else interface.ip)
         )
     previous_addresses = _PreviousAddresses(former, topology)
-    unassigned = list[tuple[str, Interface, str, SubnetPool]]()
+    unassigned = list[_Unassigned]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
     in_known_networks = {
         end: interface for end, interface in automatic.items() if interface.network in networks
@@ -179,15 +191,15 @@ def with_chosen_addresses(
                 chosen[end][pool] = reused_address
                 used[interface.network].add(strip_prefix_length(reused_address))
             else:
-                unassigned.append((end, interface, mac, pool))
+                unassigned.append(_Unassigned(end, interface.network, mac, pool))
     # Assign new addresses only after all existing interfaces have reclaimed their old addresses.
-    for end, interface, mac, pool in unassigned:
+    for end, network, mac, pool in unassigned:
         try:
-            free_address = pool.free(mac, used[interface.network])
+            free_address = pool.free(mac, used[network])
         except Conflict as error:
             raise NoAddressLeft(f"{error.message} for interface '{end}'", error.remedy, end) from error
         chosen[end][pool] = free_address
-        used[interface.network].add(strip_prefix_length(free_address))
+        used[network].add(strip_prefix_length(free_address))
     ordered_addresses = {
         end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
         for end, address_by_pool in chosen.items()
@@ -222,7 +234,7 @@ def _check_address_limit(
                 "use networks with fewer subnets. With 'ip: auto', each interface gets one address in "
                 "every subnet of its network"
             ),
-            max(extra_counts, key=extra_counts.__getitem__),
+            end=max(extra_counts, key=extra_counts.__getitem__),
         )
 
 
@@ -244,9 +256,9 @@ class _PreviousAddresses:
     The lookup uses the interface's name first, and falls back to the MAC address.
     """
 
-    def __init__(self, former: Topology | None, now: Topology) -> None:
+    def __init__(self, former: Topology | None, current: Topology) -> None:
         self._former = former
-        self._now = now
+        self._current = current
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
@@ -259,7 +271,7 @@ class _PreviousAddresses:
             renamed = (
                 (name, former_interface)
                 for name, former_interface in self._former.endpoints().items()
-                if split_end(name).node not in self._now.nodes
+                if split_end(name).node not in self._current.nodes
             )
             self._by_mac = {
                 (former_interface.network, self._former.endpoint_mac(name)): former_interface.ip
@@ -271,10 +283,10 @@ class _PreviousAddresses:
         """Check whether an interface stays in its network, which may have been renamed."""
         if old.network == new.network:
             return True
-        former = self._former.networks.get(old.network) if self._former else None
-        if former is None or old.network in self._now.networks:
+        old_network = self._former.networks.get(old.network) if self._former else None
+        if old_network is None or old.network in self._current.networks:
             return False
-        return former.tenant == self._now.networks[new.network].tenant
+        return old_network.tenant == self._current.networks[new.network].tenant
 
 
 def _network_pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:

@@ -17,7 +17,7 @@ from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Namespace, Topology, Tun
 from vswitchctl.topology.addresses.ranges import AddressSequence, Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
-from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.dhcp import interface_identifier, service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 
@@ -191,7 +191,7 @@ class SubnetPool:
         available.
         """
         network = int(self._subnet.network_address)
-        slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._uses_slaac else []
+        slaac_addresses = [self._text(network | interface_identifier(mac))] if self._uses_slaac else []
         for text in (*slaac_addresses, *kept):
             if strip_prefix_length(text) not in used:
                 span = Span.of(strip_prefix_length(text))
@@ -242,15 +242,6 @@ class SubnetPool:
     def _text(self, number: int) -> str:
         address: AnyAddress = IPv4Address(number) if self._subnet.version == 4 else IPv6Address(number)
         return f"{address}/{self._subnet.prefixlen}"
-
-
-def slaac_identifier(mac: str) -> int:
-    """Return the lower 64 bits of the SLAAC address for a MAC address (EUI-64, RFC 4291 appendix A)."""
-    number = int(mac.replace(":", ""), 16)
-    vendor_part = number >> 24
-    device_part = number & 0xFFFFFF
-    universal_bit = 1 << 57
-    return ((vendor_part << 40) | (0xFFFE << 24) | device_part) ^ universal_bit
 
 
 def _network_and_broadcast(subnet: AnyNetwork) -> Iterator[Span]:

@@ -1,6 +1,8 @@
 """Decides which reserved addresses count in a topology, and assigns addresses with regard to them.
 
-A reserved address returns to its MAC address. Another interface gets it only if no other address is free.
+A reservation keeps the addresses that a NIC has lost, so that the NIC gets them back when it can use them
+again. Another interface gets a reserved address only if no other address is free. A NIC is called displaced
+if a change of the topology took its addresses away.
 """
 
 from __future__ import annotations
@@ -33,6 +35,7 @@ DISPLACED = (
 )
 
 _RESERVED = "reserved"
+"""The holder of a reserved address is the pair of this word and the MAC address."""
 
 
 def usable_reservations(reservations: Iterable[Reservation], topology: Topology) -> Iterator[Reservation]:
@@ -91,6 +94,7 @@ def with_free_addresses(
     Raises NoAddressLeft.
     """
     taken = joined_addresses(nics)
+    # If the network of a joined NIC is gone, it may have been renamed, so reserve the NIC's addresses.
     renamed = (reservation_of(nic, before) for nic in nics if nic.network not in topology.networks)
     reserved = reserved_macs((*renamed, *reservations), topology)
     if not reserved:
@@ -100,18 +104,22 @@ def with_free_addresses(
         in_use.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
     avoided = {address: mac for address, mac in reserved.items() if address not in in_use}
     macs = set(map(topology.endpoint_mac, topology.endpoints()))
-    own = [reservation for reservation in reservations if reservation.mac in macs]
-    restored = _find_restored(topology, before, own)
+    of_declared_nics = [reservation for reservation in reservations if reservation.mac in macs]
+    restored = _find_addresses_to_restore(topology, before, of_declared_nics)
     with suppress(NoAddressLeft):
         return with_chosen_addresses(topology, before, {**avoided, **taken}, restored)
+    # The addresses do not suffice, so give up the reservations of the NICs that the topology lacks.
     returning = {address: mac for address, mac in avoided.items() if mac in macs}
     return with_chosen_addresses(topology, before, {**returning, **taken}, restored)
 
 
-def _find_restored(
+def _find_addresses_to_restore(
     topology: Topology, before: Topology, reservations: Sequence[Reservation]
 ) -> dict[tuple[str, str], list[str]]:
-    """Return the addresses that changes have taken away and `before` still withholds, by network and MAC."""
+    """Return the addresses that displaced NICs should get back, keyed by network and MAC address.
+
+    These are the addresses that a NIC cannot use in `before`, unless `ip: auto` gave them to an interface.
+    """
     restored = defaultdict[tuple[str, str], list[str]](list)
     if not reservations:
         return restored
@@ -119,8 +127,10 @@ def _find_restored(
     for interface in before.endpoints().values():
         automatic.update((interface.network, strip_prefix_length(ip)) for ip in interface.chosen or ())
     addresses_of = cache(partial(NetworkAddresses, before))
-    for network, mac, addresses, *_ in oldest_first(usable_reservations(reservations, topology)):
-        for address in addresses:
+    for reservation in oldest_first(usable_reservations(reservations, topology)):
+        network = reservation.network
+        mac = reservation.mac
+        for address in reservation.addresses:
             is_given_away = (network, strip_prefix_length(address)) in automatic
             if not is_given_away and not addresses_of(network).allows(mac, address):
                 restored[network, mac].append(address)
@@ -128,7 +138,7 @@ def _find_restored(
 
 
 def oldest_first(reservations: Iterable[Reservation]) -> list[Reservation]:
-    """Return the reservations that changes have made, in the order in which a NIC prefers them."""
+    """Return only the reservations of displaced NICs, oldest first, as a NIC prefers them."""
     displaced = (reservation for reservation in reservations if reservation.generation)
     return sorted(displaced, key=lambda reservation: reservation.generation)
 
@@ -149,7 +159,8 @@ def yielded_reservations(
 def describe_yielded(reserved: Taken, network: str, mac: str, addresses: Iterable[str]) -> str:
     """Return a warning if one of a NIC's addresses is reserved for another MAC address, or else ''."""
     for address in map(strip_prefix_length, addresses):
-        if reserved.get((network, address), mac) != mac:
+        reserved_for = reserved.get((network, address))
+        if reserved_for not in (None, mac):
             return (
                 f"address {address} was reserved for an absent NIC, which loses it because network "
                 f"'{network}' has no other free address"
@@ -180,9 +191,11 @@ class JoinedAddresses(NetworkAddresses):
         The addresses that changes have taken away come first, then the NIC's `current` ones, then its other
         reserved ones, and last its `former` ones.
         """
-        own = self._reservations.get(mac, ())
-        reserved = [address for reservation in own for address in reservation.addresses]
-        restored = [address for reservation in oldest_first(own) for address in reservation.addresses]
+        nic_reservations = self._reservations.get(mac, ())
+        reserved = [address for reservation in nic_reservations for address in reservation.addresses]
+        restored = [
+            address for reservation in oldest_first(nic_reservations) for address in reservation.addresses
+        ]
         if reserved:
             self.release((_RESERVED, mac), reserved)
         kept = [*restored, *current, *reserved, *former]
@@ -190,8 +203,10 @@ class JoinedAddresses(NetworkAddresses):
             return self.choose(holder, mac, kept)
         except Conflict:
             if reserved and len(self._reservations) > 1:
-                # Each returning VM would otherwise take the address of the next one.
+                # This NIC's reserved address was given away. If it took another NIC's reserved address,
+                # that NIC would have to do the same on its return, and so on.
                 raise Conflict(DISPLACED.format(" ".join(reserved))) from None
+        # No unreserved address is free, so try again with all reservations lifted.
         for owner, reservations in self._reservations.items():
             for reservation in reservations:
                 self.release((_RESERVED, owner), reservation.addresses)

@@ -171,7 +171,9 @@ def learned(names: HostNames, mac: int, network: str, port: int) -> CountedFlow:
 
 def test_macs_are_where_they_are_attached_and_where_they_were_learned(compiled: Compiled) -> None:
     names, _ = compiled
-    (number,) = [port for (bridge, port), end in names.behind.items() if (bridge, end) == ("br-a", "br-b")]
+    (number,) = [
+        port for (bridge, port), end in names.port_peers.items() if (bridge, end) == ("br-a", "br-b")
+    ]
     told = {
         "br-a": [
             learned(names, 0x0200000000AA, "blue-web", number),
@@ -201,7 +203,7 @@ def test_a_declared_mac_is_not_learned_at_its_own_port(compiled: Compiled) -> No
     """A migration announces it there; the next one would take it for a machine nested in the guest."""
     names, _ = compiled
     topology = names.intent["office"].topology
-    (number,) = [port for (_, port), end in names.behind.items() if end == "client:eth0"]
+    (number,) = [port for (_, port), end in names.port_peers.items() if end == "client:eth0"]
     own = int(topology.endpoint_mac("client:eth0").replace(":", ""), 16)
     told = {"br-a": [], "br-b": [learned(names, mac, "red-web", number) for mac in (own, 0x0200000000AB)]}
     views = mac_views(names, MacQuery(kind="learned"), told.__getitem__, dict)

@@ -85,7 +85,7 @@ def test_what_is_told_and_what_is_told_to_be_lost_is_all_there_was(
     seen += batch.events
     journal.record(*[FOUND, LINE, LINE] * meanwhile)
     while batch.more or batch.last < journal.last:
-        batch = journal.after(batch.last, limit=limit, reported=batch.told)
+        batch = journal.after(batch.last, limit=limit, reported=batch.reported_lost)
         seen += batch.events
     told = [event for event in seen if event.kind is not EventKind.EVENTS_LOST]
     assert numbers(tuple(told)) == sorted(set(numbers(tuple(told))))

@@ -201,7 +201,7 @@ def test_a_lan_is_assumed_to_be_separate_until_a_route_leads_away(has_route: boo
         text = text.replace("lab-1: {", "lab-1: {routes: [{to: 10.2.0.0/24, via: 10.1.0.254}], ")
     topology = load_text(text).require()
     isolation = Isolation(allocated(topology), Expectations(topology), judge=None)
-    isolation._followed["lab"] = 1
+    isolation._traced_counts["lab"] = 1
     assert isolation._view("lab", "shop", 0).status == expected
 
 

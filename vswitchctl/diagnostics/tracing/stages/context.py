@@ -56,7 +56,7 @@ class Context:
     def receiver(self, step: int) -> str:
         """Return the name of the device to which a trace step sends the packet, or '' if unknown."""
         port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
-        return self.hosts.names.behind.get(port, "")
+        return self.hosts.names.port_peers.get(port, "")
 
     def host(self, bridge: str) -> str:
         return self.hosts.host_of(bridge) or self.hosts.names.host

@@ -30,7 +30,7 @@ def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | No
         if spec.tunnel is not None and is_inner_address(spec.tunnel.remote):
             text += ", encrypted with WireGuard"
         return context.stage("tunnel", output.bridge, text, vni=output.vni, to_host=to_host)
-    uplink = context.topology.nodes.get(names.behind.get(port, ""))
+    uplink = context.topology.nodes.get(names.port_peers.get(port, ""))
     if isinstance(uplink, Uplink):
         if uplink.lan:
             text = f"the packet leaves {near}, crosses LAN {uplink.lan} and arrives at {far}"

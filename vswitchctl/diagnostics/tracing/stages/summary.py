@@ -16,6 +16,9 @@ from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.topology.similar_names import list_some
 
+_NO_STEP = -1
+"""This index stands for the last step of a packet that has not completed any step."""
+
 
 def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
     """Return the readable summary of a packet's path towards the destination `to`.
@@ -31,25 +34,25 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     else:
         ends = [end for end in arrived if end in goal.wanted]
     if decision.loss is not None:
-        last = decision.loss.step
+        last_step = decision.loss.step
     elif decision.verdict == "delivered":
-        last = min((walk.reached[end] for end in ends), default=-1)
+        last_step = min((walk.reached[end] for end in ends), default=_NO_STEP)
     else:
-        last = -1 if decision.decided is None else decision.decided
-    visits = visits_up_to(walk, last)
+        last_step = _NO_STEP if decision.decided is None else decision.decided
+    visits = visits_up_to(walk, last_step)
     stages = [*_source_stages(context, visits), *_path_stages(context, visits)]
     if decision.loss is not None:
         stages += _loss_stages(context, decision.loss)
     elif decision.verdict == "unknown":
-        return *stages, context.stage_at("switch", last, decision.sentence)
+        return *stages, context.stage_at("switch", last_step, decision.sentence)
     elif decision.verdict in ("delivered", "elsewhere") and len(ends) > 1:
         stages = [*_shared_stages(context, visits, ends), _multiple_receivers_stage(context, to, ends)]
     elif decision.verdict in ("delivered", "elsewhere", "answered"):
         end = ends[0] if ends else ""
         if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
             # Add the "no ACL" entry explicitly, because a flooded packet can skip the ACL tables.
-            stages.append(context.stage("inbound-acl", walk.steps[last].bridge, f"no ACL on {end}"))
-        stages += filter(None, _arrival_stages(context, last, to, end))
+            stages.append(context.stage("inbound-acl", walk.steps[last_step].bridge, f"no ACL on {end}"))
+        stages += _arrival_stages(context, last_step, to, end)
     elif not stages[-1].stops:
         stages.append(context.stage("switch", source.bridge, decision.sentence, stops=True))
     if goal.apart and stages[-1].stops and stages[-1].kind in ("switch", "router", "destination"):
@@ -63,6 +66,7 @@ def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     networks = (context.network(visit[0]) for visit in visits)
     network = next(filter(None, networks), source.network)
     text = _describe_source(context)
+    # The description of a DHCP and DNS service does not end with its name, and already names the network.
     if network and text.endswith(source.end):
         text += f" in network {network}"
     if not source.via:
@@ -89,6 +93,7 @@ def _describe_source(context: Context) -> str:
 
 
 def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
+    """Describe each visit, which is a run of trace steps on one bridge, and the links between the visits."""
     walk = context.walk
     source = context.source
     sender = source.end if source.is_end and not source.via else ""
@@ -98,6 +103,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
             if crossing is not None:
                 yield crossing
             # If a VM sends a tagged frame, treat its VLAN interface (such as eth0.10) as the sender.
+            # The first visit of such a frame passes only the classifier table.
             is_vlan_interface = sender and [walk.steps[number].table for number in previous] == [CLASSIFY.id]
             tagged = f"{sender}.{context.packet.fields.get('dl_vlan')}"
             sender = tagged if is_vlan_interface and context.topology.interface(tagged) else ""
@@ -107,10 +113,11 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
     """Describe the part of a flooded packet's path that all copies of the packet share."""
     walk = context.walk
-    branches: list[set[int]] = []
+    steps_of_copies: list[set[int]] = []
     for end in ends:
-        branches.append(set().union(*visits_up_to(walk, walk.reached[end])))
-    shared = visits_up_to(walk, max(set.intersection(*branches), default=-1))
+        steps_of_copies.append(set().union(*visits_up_to(walk, walk.reached[end])))
+    last_shared_step = max(set.intersection(*steps_of_copies), default=_NO_STEP)
+    shared = visits_up_to(walk, last_shared_step)
     yield from _source_stages(context, visits)
     yield from _path_stages(context, shared)
 
@@ -130,14 +137,14 @@ def _multiple_receivers_stage(context: Context, to: str, ends: Sequence[str]) ->
     return context.stage("destination", bridge, with_unresolved(f"the packet {verb} {names}", context.walk))
 
 
-def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[Stage | None]:
+def _arrival_stages(context: Context, last_step: int, to: str, end: str) -> Iterator[Stage]:
     """Yield the final entries of the trace summary, which say where the packet arrives.
 
     `end` is the name of the receiver, or '' if the packet returns to its sender.
     """
     source = context.source
     verdict = context.decision.verdict
-    bridge = context.walk.steps[last].bridge if last >= 0 else source.bridge
+    bridge = context.walk.steps[last_step].bridge if last_step >= 0 else source.bridge
     if verdict == "answered":
         text = (
             f"{context.place(bridge)} generates a reply for the sender {source.end}, and does not forward "
@@ -145,7 +152,9 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
         )
         yield context.stage("destination", bridge, text)
         return
-    yield exit_stage(context, last, end) if end else None
+    link = exit_stage(context, last_step, end) if end else None
+    if link is not None:
+        yield link
     node = context.topology.nodes.get(end)
     if verdict == "elsewhere":
         text = (
@@ -159,7 +168,7 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
     elif isinstance(node, LinuxBridge):
         text = f"Linux bridge {end} receives the packet" + (f" for {to}" if to and to != end else "")
     else:
-        network = f" in network {context.network(last)}" if context.topology.interface(end) else ""
+        network = f" in network {context.network(last_step)}" if context.topology.interface(end) else ""
         receiver = describe_endpoint(end) + network
         text = f"{receiver} on {context.place(bridge)} receives the packet"
     yield context.stage(
