@@ -132,12 +132,15 @@ def find_moved_addresses(
     the name of its network, so a gateway has also moved if its network was renamed. `before` may begin with
     addresses that were released earlier, oldest first.
     """
-    gateways = (address for address, holder in before.items() if not holder.end)
-    order = {address: index for index, address in enumerate(gateways)}
-    last_gone = {(address.version, address.number): address for address in order if address not in now}
+    networks = {address.network for address in now}
+    order = {address: index for index, address in enumerate(before)}
+    last_gone = {}
+    for address, holder in before.items():
+        if address.network not in networks or (not holder.end and address not in now):
+            last_gone[address.version, address.number] = address
     for address, holder in now.items():
-        gone = None if holder.end else last_gone.get((address.version, address.number))
-        # Compare a gateway with the latest one that had its address, even in another network.
+        gone = last_gone.get((address.version, address.number))
+        # The address's latest holder may have been in this network when it had another name.
         predecessor = gone if gone and order[gone] > order.get(address, -1) else address
         former = before.get(predecessor, holder)
         if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):

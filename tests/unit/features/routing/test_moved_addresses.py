@@ -13,6 +13,7 @@ from vswitchctl.features.routing import announcements as announce
 from vswitchctl.features.routing.moved_addresses import (
     Address,
     AnnouncementPorts,
+    Holder,
     find_moved_addresses,
     holders,
 )
@@ -125,3 +126,11 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
     migrated = topology({"a": "10.0.0.5/24"}, {**MACHINES, "a": "br-b", "b": "br-a"})
     assert announced(migrated, 2) == {"br-a": [2, 5], "br-b": [3]}
     assert announced(migrated, 2) == {}
+
+
+@pytest.mark.parametrize(("new_mac", "is_moved"), [(1, False), (2, True)])
+def test_an_address_is_followed_through_a_rename_of_its_network(new_mac: int, is_moved: bool) -> None:
+    before = {Address("old", 4, 5): Holder(1, "br", "a:eth0", router=False)}
+    now = {Address("new", 4, 5): Holder(new_mac, "br", "b:eth0", router=False)}
+    assert bool(list(find_moved_addresses(before, now))) == is_moved
+    assert not list(find_moved_addresses(before | now, now))
