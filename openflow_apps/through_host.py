@@ -75,6 +75,9 @@ def _passing_packets(uplink: GuardedExit) -> Iterator[tuple[int, Match]]:
             yield REPLIES, {**_match_destination(address), f.CT_STATE: REPLY}
     for protocol, port, mask in uplink.ports:
         yield FORWARDED, {**ipv4, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
+    for protocol, port, mask, named in uplink.named_ports:
+        destination = _match_destination(IPv4Network(named))
+        yield FORWARDED, {**destination, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
     yield OUTSIDE, ipv4
     for prefix in uplink.sources:
         yield OUTSIDE, _match_source(prefix)

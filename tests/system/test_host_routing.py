@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import socket
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
+from ipaddress import IPv4Address, ip_network
+from itertools import count
 
 import pytest
 
@@ -36,6 +39,8 @@ from tests.support.scenarios.used_host import (
 )
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
+from vswitchctl.drivers.forwarding.routes import MAX_ROUTES, RoutingEvents, list_routes
+from vswitchctl.features.host_firewall.doctor import find_saved_tables
 
 TRANSIT = "198.19.0.0/30"
 ROUTER = TOPOLOGY.replace("through_host: true", f"through_host: true, transit: {TRANSIT}")
@@ -186,6 +191,9 @@ def test_a_saved_ruleset_loads_and_its_stale_copy_changes_nothing(stack, apply, 
     until_served_by(PROVIDER, FAR4, FAR6)
     assert not record((PROVIDER, OFFICE4, 80), (PROVIDER, OFFICE6, 80))
     stack.cli("destroy", "t", "--yes")
+    (tmp_path / "clean.conf").write_text(run("nft", "list", "ruleset"))
+    (finding,) = find_saved_tables(tmp_path / name for name in ("saved.conf", "clean.conf", "missing.conf"))
+    assert "saved.conf" in finding.remedy
 
     with foreign_forwarding(), serving(HOST, port=8080):
         paths = *PATHS_OF_THE_HOST, (HOST, HOST4, 8080)
@@ -211,22 +219,58 @@ def test_a_saved_ruleset_loads_and_its_stale_copy_changes_nothing(stack, apply, 
     ],
     ids=["wider", "equal", "ipv6", "transit", "narrower", "floating"],
 )
-def test_a_prefix_behind_a_route_of_the_host_is_refused(apply, text, route):
+def test_a_prefix_behind_a_route_of_the_host_causes_a_warning(stack, apply, text, route):
+    named = f"overlaps the host's route to {route.split()[0]} through eth1"
     with added(f"route add {route}"):
         code, output = apply(text)
-        assert code and f"overlaps the host's route to {route.split()[0]} through eth1" in output, output
+        assert code == 0 and named in output, output
+        (finding,) = route_findings(stack)
+        assert named in finding["found"]
 
 
-def test_a_later_route_is_reported_and_blocks_no_change(stack, apply):
+def route_findings(stack):
+    findings = json.loads(stack.call("doctor", "--json").stdout)
+    return [one for one in findings if one["check"] == "host routes"]
+
+
+def test_a_later_route_causes_a_warning_and_no_fault(stack, apply):
     with added(f"route add 0.0.0.0/1 via {OFFICE4}"):
-        assert apply(HOST_PORT)[0] == 0
-        assert problems(stack) == []
+        assert "overlaps" not in apply(HOST_PORT)[1]
+        assert route_findings(stack) == []
     with added(f"route add 10.0.0.0/8 via {OFFICE4} table 52"):
-        (problem,) = problems(stack)
-        assert "route to 10.0.0.0/8 through eth1 in table 52" in problem["reason"]
-        assert apply(HOST_PORT + "description: changed\n")[0] == 0
-        with added(problem["remedy"].partition(": ip ")[2]):
-            assert problems(stack) == []
+        (finding,) = route_findings(stack)
+        assert "route to 10.0.0.0/8 through eth1 in table 52" in finding["found"]
+        assert "warning" in stack.cli("status") and problems(stack) == []
+        with added(finding["remedy"].partition(": ip ")[2]):
+            assert route_findings(stack) == []
+
+
+def test_the_routes_of_a_full_table_are_neither_read_nor_followed(tmp_path):
+    def add_learned_routes(numbers):
+        lines = (f"route add {IPv4Address('11.0.0.0') + n} via {OFFICE4} proto bgp\n" for n in numbers)
+        (tmp_path / "routes").write_text("".join(lines))
+        run("ip", "-batch", str(tmp_path / "routes"))
+
+    def listed():
+        return {str(route.to) for route in list_routes(watched)}
+
+    watched = [ip_network("11.0.0.0/31")]
+    with used_host(), added(f"route add 11.0.0.0/8 via {OFFICE4} table 52"):
+        add_learned_routes([0])
+        assert listed() == {"11.0.0.0/8", "11.0.0.0/32"}
+        add_learned_routes(range(2, MAX_ROUTES + 2))
+        assert listed() == {"11.0.0.0/8"}
+        with closing(RoutingEvents()) as events:
+
+            def is_noticed(number):
+                events.have_arrived(watched)
+                add_learned_routes([number])
+                return events.have_arrived(watched)
+
+            # The new devices cause events of their own for a moment.
+            elsewhere = count(2 * MAX_ROUTES)
+            until(lambda: not is_noticed(next(elsewhere)), "a route to elsewhere is ignored")
+            assert is_noticed(1)
 
 
 def test_a_route_without_a_next_hop_opens_one_further_network(stack, apply):
@@ -265,6 +309,10 @@ def test_a_port_forward_opens_on_the_address_that_it_names(stack, apply):
         assert ask(OFFICE, HOST_IN_OFFICE, 8080) == f"web1 saw {OFFICE4}"
         assert ask(HOST, HOST_IN_OFFICE, 8080).startswith("web1")
         assert not record((PROVIDER, HOST4, 8080), (OFFICE, FAR4, 80), ("web1", OFFICE4, 80))
+        assert ask("web1", HOST_IN_OFFICE, 8080).startswith("web1")
+        # The switch itself closes the port at the host's other addresses, so a flushed table opens nothing.
+        closed = stack.call("trace", "web1", HOST4, "--tcp", "8080").stdout
+        assert "dropped on bridge br-a: the destination is an address of" in " ".join(closed.split())
         source = "--packet", f"ip_src={OFFICE4}", "--tcp", "8080"
         assert "web1" in stack.cli("trace", "edge-exit", HOST_IN_OFFICE, *source)
 

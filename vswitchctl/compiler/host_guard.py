@@ -38,12 +38,15 @@ def find_host_guard(
     peers = {ip_interface(text).ip for text in tunnel_ends} | site.cluster
     private = [prefix for exit_ in exits for prefix in exit_.private]
     private += (ip_interface(address).network for address in host_ports)
+    named_ports = {named for exit_ in exits for named in exit_.port_addresses}
+    ports = {port for exit_ in exits for port in exit_.ports if port not in dict(exit_.port_addresses)}
     return HostGuard(
         own=_sorted(map(ip_network, own_addresses)),
         peers=_sorted(map(ip_network, peers - own_addresses)),
         published=_sorted(map(ip_network, site.published)),
         private=_sorted(private),
-        ports=tuple(sorted({port for exit_ in exits for port in exit_.ports})),
+        ports=tuple(sorted(ports)),
+        named_ports=tuple(sorted(named_ports)),
     )
 
 

@@ -5,7 +5,7 @@ All functions may raise OSError and ApplyError.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
@@ -33,7 +33,7 @@ class ExitWays(NamedTuple):
     """The ways of one router through its host.
 
     - `default` has the way to the internet for each IP version.
-    - `further` has the other devices on which IPv4 packets for the router may arrive.
+    - `further` has the devices with the address of a port forward that names one.
     """
 
     default: Mapping[int, WayOut]
@@ -56,9 +56,7 @@ class ExitWays(NamedTuple):
 
 def find_exit_ways(found: Exit) -> ExitWays:
     named = dict(found.port_addresses)
-    opened = [prefix for prefix in found.opened if prefix.version == 4]
-    # The guard keeps the routers away from the networks behind a host port.
-    closed = topology_devices() if named or opened else set()
+    closed = topology_devices() if named else set()
     further = set[str]()
     forwards = []
     with RouteLookup() as lookup:
@@ -70,11 +68,22 @@ def find_exit_ways(found: Exit) -> ExitWays:
                 addresses = frozenset([named[port]] if devices else [])
                 further |= devices
             forwards.append(HostForward(*port, addresses, port in named))
-        for prefix in opened:
-            further |= lookup.way(_middle(prefix), Sender(found.transits[0].router, found.device)).devices
-    for route in list_routes(opened) if opened else ():
-        further |= route.devices
-    return ExitWays(default, frozenset(further - closed - {"lo"}), tuple(forwards))
+    return ExitWays(default, frozenset(further - {"lo"}), tuple(forwards))
+
+
+def find_opened_devices(exits: Iterable[Exit]) -> frozenset[str]:
+    """Return the devices that lead to the IPv4 prefixes which the routers open. This reads all routes."""
+    opened = [(found, prefix) for found in exits for prefix in found.opened if prefix.version == 4]
+    if not opened:
+        return frozenset()
+    devices = set[str]()
+    with RouteLookup() as lookup:
+        for found, prefix in opened:
+            devices |= lookup.way(_middle(prefix), Sender(found.transits[0].router, found.device)).devices
+    for route in list_routes([prefix for _, prefix in opened]):
+        devices |= route.devices
+    # The guard keeps the routers away from the networks behind a host port.
+    return frozenset(devices - topology_devices() - {"lo"})
 
 
 def describe_closed_forwards(found: Exit) -> Iterator[str]:

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from contextlib import closing
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from itertools import islice
 from typing import Final, NamedTuple, Self
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
@@ -33,6 +34,10 @@ from vswitchctl.drivers.netlink.parse import attributes, parse_address
 from vswitchctl.model.identifiers import strip_prefix_length
 
 Address = IPv4Address | IPv6Address
+Prefixes = Collection[IPv4Network | IPv6Network]
+
+MAX_ROUTES: Final = 5000
+"""A host with more routes of one IP version is taken for a router, which may have a million from BGP."""
 
 PROTOCOL: Final = 119
 """The protocol number of these routes and proxy entries, by which a routing daemon can import the routes."""
@@ -53,6 +58,10 @@ RTA_TABLE = 15
 RTM_F_CLONED = 0x200
 RTM_F_LOOKUP_TABLE = 0x1000
 RTPROT_KERNEL = 2
+RTPROT_BOOT = 3
+RTPROT_STATIC = 4
+RTPROT_RA = 9
+RTPROT_DHCP = 16
 RT_TABLE_LOCAL = 255
 RTAX_LOCK = 1
 RTAX_MTU = 2
@@ -199,31 +208,58 @@ def find_way_out(destination: Address) -> WayOut:
         return lookup.way(destination)
 
 
-def list_routes(prefixes: Collection[IPv4Network | IPv6Network]) -> list[ListedRoute]:
-    """Return the routes of all tables that overlap a prefix, except for local routes and vswitchctl's own."""
+def list_routes(prefixes: Prefixes) -> list[ListedRoute]:
+    """Return the routes of all tables that overlap a prefix, except for local routes and vswitchctl's own.
+
+    Above `MAX_ROUTES`, the routes of routing daemons are left out too.
+    """
     names = dict(socket.if_nameindex())
     routes = []
-    with closing(Channel(0)) as channel:
-        for version in {prefix.version for prefix in prefixes}:
-            selector = RTMSG.pack(FAMILIES[version], *bytes(8))
-            for body in channel.stream(dump_request(rtnl.RTM_GETROUTE, selector), "routes"):
-                family, length, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(body)
-                is_cached = flags & RTM_F_CLONED
-                if family != FAMILIES[version] or not length or is_cached:
-                    continue
-                if table == RT_TABLE_LOCAL or protocol == PROTOCOL:
-                    continue
-                fields = attributes(body, RTMSG.size)
-                indexes = _device_indexes(fields) if kind == RTN_UNICAST else ()
-                route = ListedRoute(
-                    ip_network((fields[RTA_DST], length)),
-                    frozenset(names[index] for index in indexes if index in names),
-                    _U32.unpack(fields[RTA_TABLE])[0],
-                    protocol == RTPROT_KERNEL,
-                )
-                if any(map(route.overlaps, prefixes)):
-                    routes.append(route)
+    for version in {prefix.version for prefix in prefixes}:
+        for body in _dump_affordable_routes(FAMILIES[version]):
+            family, length, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(body)
+            is_cached = flags & RTM_F_CLONED
+            if family != FAMILIES[version] or not length or is_cached:
+                continue
+            if table == RT_TABLE_LOCAL or protocol == PROTOCOL or not _overlaps(body, prefixes):
+                continue
+            fields = attributes(body, RTMSG.size)
+            indexes = _device_indexes(fields) if kind == RTN_UNICAST else ()
+            route = ListedRoute(
+                ip_network((fields[RTA_DST], length)),
+                frozenset(names[index] for index in indexes if index in names),
+                _U32.unpack(fields[RTA_TABLE])[0],
+                protocol == RTPROT_KERNEL,
+            )
+            routes.append(route)
     return routes
+
+
+def _dump_affordable_routes(family: int) -> list[bytes]:
+    with closing(Channel(0)) as channel:
+        everything = dump_request(rtnl.RTM_GETROUTE, RTMSG.pack(family, *bytes(8)))
+        bodies = list(islice(channel.stream(everything, "routes"), MAX_ROUTES + 1))
+    if len(bodies) <= MAX_ROUTES:
+        return bodies
+    # The kernel can select the routes of one protocol, but cannot leave them out.
+    bodies = []
+    with closing(Channel(0)) as channel:
+        channel.filter_dumps()
+        for protocol in (RTPROT_KERNEL, RTPROT_BOOT, RTPROT_STATIC, RTPROT_RA, RTPROT_DHCP):
+            bodies += channel.stream(_protocol_dump(family, protocol), "routes")
+    return bodies
+
+
+def _protocol_dump(family: int, protocol: int) -> bytes:
+    return dump_request(rtnl.RTM_GETROUTE, RTMSG.pack(family, 0, 0, 0, 0, protocol, 0, 0, 0))
+
+
+def _overlaps(route: bytes, prefixes: Prefixes) -> bool:
+    length = RTMSG.unpack_from(route)[1]
+    if not length:
+        return True
+    to = ip_network((attributes(route, RTMSG.size)[RTA_DST], length), strict=False)
+    return any(to.version == prefix.version and to.overlaps(prefix) for prefix in prefixes)
 
 
 class RoutingEvents:
@@ -234,10 +270,16 @@ class RoutingEvents:
         further = sum(1 << number - 1 for number in (8, 19, 24, 25, 32))
         self._channel = Channel(EVENTS | further)
 
-    def have_arrived(self) -> bool:
-        """Check whether anything has changed since the last call."""
+    def have_arrived(self, prefixes: Prefixes) -> bool:
+        """Check whether anything has changed since the last call, apart from foreign routes to elsewhere."""
         kinds = set[int]()
-        has_overflowed = self._channel.drain(lambda kind, _: kinds.add(kind))
+
+        def note(kind: int, body: bytes) -> None:
+            is_route = kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE)
+            if not is_route or RTMSG.unpack_from(body)[5] == PROTOCOL or _overlaps(body, prefixes):
+                kinds.add(kind)
+
+        has_overflowed = self._channel.drain(note)
         return has_overflowed or bool(kinds)
 
     def close(self) -> None:
@@ -268,8 +310,7 @@ def set_routes(wanted: Set[Route]) -> dict[Route, OSError]:
 
 
 def _read_routes(channel: Channel, family: int) -> Iterator[Route]:
-    selector = RTMSG.pack(family, 0, 0, 0, 0, PROTOCOL, 0, 0, 0)
-    for body in channel.dump_by(dump_request(rtnl.RTM_GETROUTE, selector)):
+    for body in channel.dump_by(_protocol_dump(family, PROTOCOL)):
         found_family, length, _, _, table, protocol, *_ = RTMSG.unpack_from(body)
         fields = attributes(body, RTMSG.size)
         is_ours = (found_family, table, protocol) == (family, RT_TABLE_MAIN, PROTOCOL)

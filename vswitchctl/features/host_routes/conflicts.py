@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.forwarding.routes import ListedRoute, find_way_out, list_routes
 from vswitchctl.drivers.host_ports import topology_devices
 from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.document.placement import HOME, placement
+from vswitchctl.model.document.placement import HOME, is_here, placement
 from vswitchctl.model.entity_id import Section, interface_id
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import HostPort, Topology
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, find_exits
@@ -20,11 +21,10 @@ MIN_PREFIX: Final = 8
 
 
 class HostPrefix(NamedTuple):
-    """A prefix that a host routes to a topology. `node` is the host port or the router's uplink."""
+    """A prefix that a host routes to a topology."""
 
     host: str
     prefix: AnyNetwork
-    node: str
     entity: str
     kind: str
 
@@ -35,7 +35,10 @@ class RouteConflict(NamedTuple):
 
     @property
     def reason(self) -> str:
-        return f"{self.taken.prefix} overlaps the host's route {self.route}"
+        return (
+            f"{self.taken.prefix} overlaps the host's route {self.route}, so the host reaches only one side "
+            "at these addresses"
+        )
 
     @property
     def remedy(self) -> str:
@@ -52,7 +55,7 @@ class RouteConflict(NamedTuple):
 
 
 @derived(*GRAPH)
-def host_prefixes(topology: Topology) -> list[HostPrefix]:
+def _host_prefixes(topology: Topology) -> list[HostPrefix]:
     """Return the prefixes that a topology adds to the routes of its hosts."""
     prefixes = []
     for name, node in topology.nodes.items():
@@ -61,17 +64,18 @@ def host_prefixes(topology: Topology) -> list[HostPrefix]:
         host = placement(topology).get(name, HOME)
         for device, interface in node.interfaces.items():
             for subnet in (ip_interface(text).network for text in interface.ip):
-                prefixes.append(HostPrefix(host, subnet, name, interface_id(name, device), "port"))
+                prefixes.append(HostPrefix(host, subnet, interface_id(name, device), "port"))
     for found in find_exits(topology):
         transits = tuple(transit.subnet for transit in found.transits)
         for kind, subnets in (("transit", transits), ("public", found.public), ("local", found.unique_local)):
             entity = Section.ROUTERS.id(found.router)
-            prefixes += [HostPrefix(found.host, prefix, found.uplink, entity, kind) for prefix in subnets]
+            prefixes += [HostPrefix(found.host, prefix, entity, kind) for prefix in subnets]
     return prefixes
 
 
-def find_conflicts(prefixes: Sequence[HostPrefix]) -> Iterator[RouteConflict]:
-    """Yield each overlap of a prefix with a route that leads elsewhere. Raises ApplyError and OSError."""
+def find_conflicts(stored: Stored, host: str) -> Iterator[RouteConflict]:
+    """Yield the prefixes that overlap a route which leads elsewhere. Raises ApplyError and OSError."""
+    prefixes = [taken for taken in _host_prefixes(stored.topology) if is_here(taken.host, host, stored.home)]
     if not prefixes:
         return
     own_devices = topology_devices()
@@ -85,6 +89,7 @@ def find_conflicts(prefixes: Sequence[HostPrefix]) -> Iterator[RouteConflict]:
         for route in overlapping:
             if route.devices and not _is_harmless(taken, route, overlapping):
                 yield RouteConflict(taken, route)
+                break  # One route is enough, although a VPN may add hundreds.
 
 
 def _is_harmless(taken: HostPrefix, route: ListedRoute, overlapping: Sequence[ListedRoute]) -> bool:

@@ -49,6 +49,10 @@ def _add_veth_pairs(builder: WiringBuilder, exits: Sequence[Exit]) -> None:
         builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
 
 
+def _masked(protocol: str, ports: str) -> list[tuple[int, int, int]]:
+    return [(PROTOCOL_NUMBERS[protocol], *masked) for masked in port_masks([ports])]
+
+
 @step(_exits, _topology_name, HOST_GUARD, ZONES, port_numbers, compare=True)
 def _guarded_exits(
     exits: Sequence[Exit], topology: str, guard: HostGuard, zones: Mapping[str, int], numbers: PortNumbers
@@ -57,20 +61,16 @@ def _guarded_exits(
     if not exits:
         return {}
     by_uplink = {found.uplink: found for found in exits}
-    ports = {
-        (PROTOCOL_NUMBERS[protocol], *masked)
-        for protocol, text in guard.ports
-        for masked in port_masks([text])
-    }
+    ports = tuple(sorted({masked for port in guard.ports for masked in _masked(*port)}))
+    named = tuple((*masked, address) for port, address in guard.named_ports for masked in _masked(*port))
     by_bridge = defaultdict[str, tuple[GuardedExit, ...]](tuple)
     for (bridge, end), ofport in numbers.items():
         found = by_uplink.get(end)
         if found is not None:
             router = Section.ROUTERS.id(found.router)
             sources = (*(prefix for prefix in found.public if prefix.version == 6), *found.unique_local)
-            guarded = GuardedExit(
-                Owner(topology, router), ofport, zones[router], guard, sources, tuple(sorted(ports))
-            )
+            owner = Owner(topology, router)
+            guarded = GuardedExit(owner, ofport, zones[router], guard, sources, ports, named)
             by_bridge[bridge] += (guarded,)
     return dict(by_bridge)
 

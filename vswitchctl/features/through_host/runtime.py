@@ -8,13 +8,13 @@ import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from ipaddress import ip_interface
+from ipaddress import ip_interface, ip_network
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls
 from vswitchctl.drivers.forwarding.cleanup import stop_forwarding
 from vswitchctl.drivers.forwarding.connections import delete_datagram_entries
-from vswitchctl.drivers.forwarding.exit_routes import ExitWays, find_exit_ways
+from vswitchctl.drivers.forwarding.exit_routes import ExitWays, find_exit_ways, find_opened_devices
 from vswitchctl.drivers.forwarding.listeners import Listener
 from vswitchctl.drivers.forwarding.routes import Address, Route, RoutingEvents
 from vswitchctl.drivers.forwarding.table import NAME, Table, has_fib
@@ -29,7 +29,7 @@ from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInput
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
-from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
+from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
 
 LOG = logging.getLogger(__name__)
 
@@ -71,22 +71,13 @@ def _find_ways_out(exits: Collection[Exit]) -> Ways:
     return {found.device: find_exit_ways(found) for found in exits}
 
 
-def _outer_devices(ways: Ways) -> frozenset[str]:
-    """Return the devices of the host that must forward IPv4 for the routers."""
-    return join_ways(ways, 4).devices.union(*(of_router.further for of_router in ways.values()))
-
-
-def _read_switches(ways: Ways) -> list[int]:
-    """Return the forwarding settings that another program may change."""
-    ipv4 = (*sorted(_outer_devices(ways)), *ways)
-    return [
-        *(sysctls.read(4, device) for device in ipv4),
-        *(sysctls.read(6, device) for device in ("all", *sorted(join_ways(ways, 6).devices))),
-    ]
-
-
 def _routed_prefixes(exits: Collection[Exit]) -> set[AnyNetwork]:
     return set[AnyNetwork]().union(*((*found.public, *found.private) for found in exits))
+
+
+def _watched_prefixes(exits: Collection[Exit]) -> set[AnyNetwork]:
+    """Return the prefixes whose routes decide about the ways of the routers."""
+    return _routed_prefixes(exits).union(map(ip_network, INTERNET.values()), *(one.opened for one in exits))
 
 
 class HostForwarding(HostSetting[Owner, HostExit]):
@@ -101,6 +92,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         self._exits: Sequence[Exit] = ()
         self._seen: tuple[Ways, list[int]] | None = None
         self._events: RoutingEvents | None = None
+        self._opened_devices: frozenset[str] | None = None
         self._sources: frozenset[Address] | None = None
         self._may_forward = True
 
@@ -121,14 +113,20 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             if self._events is not None:
                 self._events.close()
                 self._events = None
+            self._exits = ()
             if self._may_forward:
                 stop_forwarding()
                 self._may_forward = False
             return {}
         self._may_forward = True
-        self._exits = [item.exit for item in items.values()]
+        exits = [item.exit for item in items.values()]
         self._events = self._events or RoutingEvents()
-        routing_rules.set_own_rules(_routed_prefixes(self._exits))
+        if self._events.have_arrived(_watched_prefixes(exits)) or exits != self._exits:
+            self._opened_devices = None
+        self._exits = exits
+        routing_rules.set_own_rules(_routed_prefixes(exits))
+        if self._opened_devices is None:
+            self._opened_devices = find_opened_devices(exits)
         ways = _find_ways_out(self._exits)
         kept = _find_kept_ports(items, ways)
         # The rules come before the switches, because they restrict the forwarding.
@@ -145,17 +143,30 @@ class HostForwarding(HostSetting[Owner, HostExit]):
                     (device, address) for device in ways[item.exit.device].default[address.version].devices
                 )
         routes.set_proxies({(socket.if_nametoindex(device), address) for device, address in proxies})
-        sysctls.set_ipv4_forwarding({*_outer_devices(ways), *ways})
+        sysctls.set_ipv4_forwarding({*self._outer_devices(ways), *ways})
         sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, ip in proxies if ip.version == 6})
-        self._seen = ways, _read_switches(ways)
+        self._seen = ways, self._read_switches(ways)
         return problems
 
     @property
     def _has_ipv6(self) -> bool:
         return any(len(found.transits) > 1 for found in self._exits)
 
+    def _outer_devices(self, ways: Ways) -> frozenset[str]:
+        """Return the devices of the host that must forward IPv4 for the routers."""
+        further = (of_router.further for of_router in ways.values())
+        return join_ways(ways, 4).devices.union(self._opened_devices or (), *further)
+
+    def _read_switches(self, ways: Ways) -> list[int]:
+        """Return the forwarding settings that another program may change."""
+        ipv4 = (*sorted(self._outer_devices(ways)), *ways)
+        return [
+            *(sysctls.read(4, device) for device in ipv4),
+            *(sysctls.read(6, device) for device in ("all", *sorted(join_ways(ways, 6).devices))),
+        ]
+
     def _load_rules(self, ways: Ways, kept: Collection[Listener]) -> None:
-        restricted = {device for device in _outer_devices(ways) if not sysctls.is_foreign(4, device)}
+        restricted = {device for device in self._outer_devices(ways) if not sysctls.is_foreign(4, device)}
         restricts_ipv6 = self._has_ipv6 and not sysctls.is_foreign(6, "all")
         rules = Rules(self._exits, ways, restricted, restricts_ipv6, kept, has_fib())
         way = join_ways(ways, 4).joined(join_ways(ways, 6))
@@ -177,12 +188,15 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         if self._seen is None or self._events is None:
             return math.inf
         ways, switches = self._seen
-        if self._events.have_arrived():
+        if self._events.have_arrived(_watched_prefixes(self._exits)):
+            former = self._opened_devices
+            self._opened_devices = None  # If a step fails, `apply` looks again.
             add_witnesses()  # A network manager may delete the routes and rules that it does not know.
             routing_rules.set_own_rules(_routed_prefixes(self._exits))
-            if ways != _find_ways_out(self._exits):
+            self._opened_devices = find_opened_devices(self._exits)
+            if self._opened_devices != former or ways != _find_ways_out(self._exits):
                 return 0.0
-        if switches == _read_switches(ways) and self._table.is_intact():
+        if switches == self._read_switches(ways) and self._table.is_intact():
             return POLL_INTERVAL
         return 0.0
 

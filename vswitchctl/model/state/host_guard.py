@@ -29,6 +29,7 @@ class HostGuard(NamedTuple):
     - `published` has the further addresses of hosts, which only DNS rules avoid.
     - `private` has the subnets that lead from the host to a topology, but that the outside does not reach.
     - `ports` has the protocol and the ports of each forward on the host's address.
+    - `named_ports` has those of each forward with a `host_address` instead, and that address.
     """
 
     own: Prefixes = ()
@@ -36,6 +37,7 @@ class HostGuard(NamedTuple):
     published: Prefixes = ()
     private: Prefixes = ()
     ports: tuple[tuple[str, str], ...] = ()
+    named_ports: tuple[tuple[tuple[str, str], IPv4Address], ...] = ()
 
 
 class GuardRule(IntEnum):
@@ -51,6 +53,7 @@ class GuardedExit(NamedTuple):
     """The input for the flows of one uplink with `through_host`.
 
     `sources` has the IPv6 prefixes from which the router may send, and `ports` has (IP protocol, port, mask).
+    `named_ports` has the same for the ports that are open at one address only, followed by that address.
     """
 
     owner: Owner
@@ -59,3 +62,4 @@ class GuardedExit(NamedTuple):
     guard: HostGuard
     sources: Prefixes
     ports: tuple[tuple[int, int, int], ...]
+    named_ports: tuple[tuple[int, int, int, IPv4Address], ...] = ()
