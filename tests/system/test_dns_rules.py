@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
+from socketserver import ThreadingTCPServer
 
 import dns.rcode
 import pytest
@@ -31,6 +36,7 @@ from tests.support.scenarios.rented_server import (
     provider,
     serving,
 )
+from tests.support.traffic.frames import socket_in
 from tests.support.traffic.movable_connection import connection
 from tests.support.waiting import until
 from vswitchctl.drivers.processes.pidfile import wait_exit
@@ -181,6 +187,41 @@ def test_the_target_of_an_srv_record_counts_as_an_alias(resolver):
     for node in ("red1", "blue1"):
         assert query(node, SERVICE, f"_http._tcp.{UPDATES}", "SRV").answer
         assert reaches(node, address_of(f"cdn-of-{UPDATES}", node))
+
+
+@pytest.mark.userspace_only
+@pytest.mark.skipif(not shutil.which("apt-get"), reason="apt is not installed")
+def test_apt_reaches_a_mirror_behind_an_srv_record_at_once(resolver, tmp_path):
+    resolver.records["mirror.example.net"] = ["mirror.example.net. 60 CNAME cdn.test."]
+    resolver.records["_http._tcp.mirror.example.net"] = [
+        "_http._tcp.mirror.example.net. 60 SRV 10 1 81 cdn.test."
+    ]
+    for name in ("mirror", "lists"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "mirror/Packages").write_text("Package: hello\nVersion: 1\nArchitecture: all\n")
+    (tmp_path / "sources.list").write_text("deb [trusted=yes] http://mirror.example.net/mirror ./\n")
+    (tmp_path / "resolv.conf").write_text(f"nameserver {SERVICE}\n")
+    (tmp_path / "apt.conf").write_text(f"""
+        Dir::Etc "{tmp_path}"; Dir::Cache "{tmp_path}"; Dir::State "{tmp_path}";
+        APT::Sandbox::User "root"; Acquire::Retries "0"; Acquire::http::Timeout "10";
+    """)
+    update = f"""
+        mount --bind {tmp_path}/resolv.conf /etc/resolv.conf
+        env -i APT_CONFIG={tmp_path}/apt.conf /usr/bin/apt-get update --error-on=any
+    """
+    handler = partial(SimpleHTTPRequestHandler, directory=tmp_path)
+    with ThreadingTCPServer(("", 0), handler, bind_and_activate=False) as mirror:
+        mirror.socket.close()
+        with socket_in(PROVIDER, socket.AF_INET6, socket.SOCK_STREAM, 0) as mirror.socket:
+            mirror.socket.bind(("::", 81))
+            mirror.socket.listen()
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(mirror.serve_forever)
+                try:
+                    run("ip", "netns", "exec", "red1", "sh", "-ec", update)
+                finally:
+                    mirror.shutdown()
+    assert list(tmp_path.glob("lists/mirror.example.net_*Packages*"))
 
 
 @pytest.mark.alone
