@@ -5,13 +5,14 @@ These hosts may have no kernel datapath. tests/kernel/test_boot.py covers what o
 
 from __future__ import annotations
 
+from tests.support.documents import block
 from tests.support.installed.checkout import native_release
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.hypervisors import QEMU_CONF, configure_nic
 from tests.support.installed.packages import prepared_package
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC, Rack
-from tests.support.installed.roots import HYPERVISOR, prepared_root
+from tests.support.installed.roots import HYPERVISOR, NETPLAN_HOST, PLAIN_HOST, prepared_root
 from tests.support.installed.site import assert_only_echo_is_allowed
 from tests.support.installed.vms import Vm, upload_image
 from tests.support.waiting import until
@@ -35,6 +36,15 @@ acls:
     - {{direction: in, action: allow, protocol: tcp, ports: [7]}}
     - {{direction: out, action: allow, protocol: tcp, ports: [8000]}}
 """
+
+NETPLAN_FILE = "/etc/netplan/50-cloud-init.yaml"
+CLOUD_INIT = """
+network:
+  version: 2
+  ethernets:
+    eth0: {dhcp4: true, dhcp-identifier: mac, match: {macaddress: "02:aa:00:00:00:10"}, set-name: eth0}
+"""
+"""The file of cloud-init, with the identifier that the manual has you set before you share the NIC."""
 
 
 def boot_rack_and_host(hosts: Hosts) -> tuple[Host, Rack, Host]:
@@ -97,6 +107,50 @@ def test_the_host_is_reachable_in_every_state_of_the_package(hosts: Hosts) -> No
     host.reboot()
     assert_reachable("after the removal of vswitchctl and Open vSwitch")
     assert "ordering cycle" not in host.journal()
+
+
+def test_netplan_gives_the_lease_of_a_shared_nic_to_its_host_port(hosts: Hosts) -> None:
+    package = prepared_package(native_release())
+    switch = hosts.boot("rack", prepared_root(native_release(), PLAIN_HOST, package))
+    rack = Rack(switch, (VLAN,))
+    switch.run("""
+        ip address add 192.0.2.254/24 dev management
+        ip address add 2001:db8::254/64 dev management nodad
+        systemd-run dnsmasq --keep-in-foreground --port=0 --no-ping --interface=management \\
+            --dhcp-range=192.0.2.10,192.0.2.200 --dhcp-range=2001:db8::,ra-only
+    """)
+
+    def plug_nics(host: Host) -> None:
+        rack.plug_nics(host)
+        host.run(f"ip link set {MANAGEMENT_NIC} name eth0 address 02:aa:00:00:00:10")
+
+    def wait_for_addresses(device: str) -> list[str]:
+        def read() -> list[str]:
+            words = host.run(f"ip -brief address show dev {device} scope global").split()
+            return sorted(word.partition("/")[0] for word in words if "/" in word)
+
+        until(lambda: len(read()) == 2, f"{device} has an address of each IP version")
+        return read()
+
+    host = hosts.boot("hv1", prepared_root(native_release(), NETPLAN_HOST, package), plug_nics)
+    host.install_package(package)
+    # netplan selects the NIC by its permanent MAC address, which a veth device lacks.
+    host.write("/etc/systemd/network/10-netplan-eth0.network.d/veth.conf", "[Match]\nPermanentMACAddress=\n")
+    host.write(NETPLAN_FILE, CLOUD_INIT)
+    host.run("netplan generate; systemctl restart systemd-networkd")
+    addresses = wait_for_addresses("eth0")
+
+    host.write(NETPLAN_FILE, block("yaml", f"# {NETPLAN_FILE}"))
+    # The daemon leaves this record on the kernel datapath. Without the daemon, the record stays.
+    host.write("/var/lib/vswitchctl/shared-nics/eth0", "lan/nodes/wan 1500\n")
+    host.run("systemctl disable vswitchctl")
+    cut_power(host)
+
+    assert wait_for_addresses("eth0-host") == addresses
+    for address in addresses:
+        until(lambda to=address: switch.succeeds(f"ping -c 1 -W 1 {to}"), f"the host replies at {address}")
+    # Once the NIC is a port of the bridge, a route through it would lead nowhere.
+    assert host.run("ip -4 route show dev eth0; ip -6 route show dev eth0 proto ra") == ""
 
 
 def test_a_vm_with_autostart_reaches_nothing_before_its_acls_are_in_place(hosts: Hosts) -> None:

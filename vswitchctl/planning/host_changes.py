@@ -50,9 +50,9 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
         rename = (
             f"After the change, use the port name '{port}' instead of the device name '{device}' in this "
             "host's network configuration and DHCP client, and use both names in its firewall. With netplan, "
-            f"leave 'match' and 'set-name' under '{device}', and move the other keys. If the host "
-            f"uses systemd-resolved, the DNS servers of '{device}' stop working until you configure them for "
-            f"'{port}'"
+            f"leave 'match' and 'set-name' under '{device}', add 'accept-ra: false' there, and move the "
+            f"other keys. If the host uses systemd-resolved, the DNS servers of '{device}' stop working "
+            f"until you configure them for '{port}'"
         )
         yield WarningView(
             code="host-addresses-move",

@@ -10,7 +10,7 @@ from tests.support.installed.checkout import CHECKOUT, RELEASES, native_release
 from tests.support.installed.network_manager import NETWORK_MANAGER_HOST
 from tests.support.installed.packages import prepare_package
 from tests.support.installed.previous_release import prepare_previous_package
-from tests.support.installed.roots import HYPERVISOR, PLAIN_HOST, prepare_root
+from tests.support.installed.roots import HYPERVISOR, NETPLAN_HOST, PLAIN_HOST, prepare_root
 
 
 def main() -> None:
@@ -23,7 +23,8 @@ def main() -> None:
         prepare_previous_package()
     if arguments.site:
         subprocess.run([CHECKOUT / "scripts/guest"], stdout=subprocess.DEVNULL, check=True)
-        prepare_root(native_release(), NETWORK_MANAGER_HOST, prepare_package(native_release()))
+        for role in (NETWORK_MANAGER_HOST, NETPLAN_HOST):
+            prepare_root(native_release(), role, prepare_package(native_release()))
         for release in RELEASES:
             prepare_root(release, HYPERVISOR, prepare_package(release))
 

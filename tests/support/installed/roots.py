@@ -41,6 +41,7 @@ class Role:
 
 
 PLAIN_HOST = Role("host", ("busybox",))
+NETPLAN_HOST = Role("netplan", ("busybox", "ethtool", "dbus", "netplan.io"))
 HYPERVISOR = Role(
     "hypervisor",
     (
