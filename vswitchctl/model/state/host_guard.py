@@ -29,7 +29,7 @@ class HostGuard(NamedTuple):
     - `published` has the further addresses of hosts, which only DNS rules avoid.
     - `private` has the subnets that lead from the host to a topology, but that the outside does not reach.
     - `ports` has the protocol and the ports of each forward on the host's address.
-    - `named_ports` has those of each forward with a `host_address` instead, and that address.
+    - `named_ports` replaces `ports` for the forwards with a `host_address`, and adds that address.
     """
 
     own: Prefixes = ()
