@@ -11,6 +11,7 @@ import ssl
 import httpx
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.scenarios.nat import outside
 from tests.support.traffic.pings import ping
@@ -43,6 +44,24 @@ nodes:
             interfaces: {eth0: {network: lan, ip: auto, acls: lan}}}
 """
 
+BEHIND_THE_HOST = """
+name: shared
+tenants: {red: {}, blue: {}}
+networks:
+  web: {tenant: red, subnets: [10.1.0.0/24], gateway: 10.1.0.1}
+  lan: {tenant: blue, subnets: [10.2.0.0/24], gateway: 10.2.0.1}
+routers:
+  red: {tenant: red, networks: [web], through_host: true}
+  blue: {tenant: blue, networks: [lan], through_host: true, floating: {192.0.2.9: ro-blue}}
+acls:
+  lan: [{direction: in, action: allow, protocol: tcp, ports: 80}]
+nodes:
+  ro-br: {kind: bridge}
+  ro-red: {kind: namespace, tenant: red, bridge: ro-br, interfaces: {eth0: {network: web, ip: auto}}}
+  ro-blue: {kind: namespace, tenant: blue, bridge: ro-br,
+            interfaces: {eth0: {network: lan, ip: auto, acls: lan}}}
+"""
+
 
 @pytest.fixture
 def client(stack, tmp_path):
@@ -66,6 +85,17 @@ def client(stack, tmp_path):
         stack.apply(tmp_path / "shared.yaml")
         yield connect
         stack.cli("destroy", "shared", "--yes")
+
+
+@pytest.fixture
+def default_route():
+    """Give the host a default route that leads nowhere, because an exit host needs one."""
+    run("ip", "link", "add", "way-out", "up", "type", "veth", "peer", "name", "dead-end")
+    run("ip", "link", "set", "dead-end", "up")
+    run("ip", "address", "add", "203.0.113.10/24", "dev", "way-out")
+    run("ip", "route", "add", "default", "via", "203.0.113.1")
+    yield
+    run("ip", "link", "delete", "way-out")
 
 
 def plan(http: httpx.Client, text: str):
@@ -106,6 +136,23 @@ def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
             assert not re.findall(f".{{0,60}}{name}.{{0,20}}", reply.text), path
     for path in ("topologies/shared", "map", "routers", "nodes", "interfaces", "ports", "links", "flows"):
         assert "ro-red" in replies[path].text, path
+
+
+@pytest.mark.usefixtures("default_route")
+def test_a_tenant_cannot_trace_through_the_exit_host_into_a_foreign_router(stack, client, tmp_path) -> None:
+    file = tmp_path / "behind.yaml"
+    file.write_text(BEHIND_THE_HOST)
+    stack.apply(file)
+    with client("--tenant", "red") as tenant, stack.http() as root:
+        for port, is_allowed in ((80, True), (22, False)):
+            request = {"source": "ro-red", "to": "192.0.2.9", "protocol": "tcp", "port": port}
+            view = root.post("/trace", json=request).json()
+            assert "to router blue" in view["sentence"]
+            assert view["delivered"] == is_allowed
+            refusal = tenant.post("/trace", json=request)
+            assert refusal.status_code == 403
+            assert "blue" not in refusal.text
+        assert tenant.post("/trace", json={"source": "ro-red", "to": "192.0.2.10"}).status_code == 200
 
 
 def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):
