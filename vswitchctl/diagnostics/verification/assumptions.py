@@ -7,7 +7,16 @@ from typing import Final
 
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
 from vswitchctl.model.entity_id import Section, split_entity
-from vswitchctl.model.topology import EndpointNode, HostPort, LinuxBridge, Topology, Tun, Uplink, Vm
+from vswitchctl.model.topology import (
+    EndpointNode,
+    HostPort,
+    LinuxBridge,
+    Namespace,
+    Topology,
+    Tun,
+    Uplink,
+    Vm,
+)
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 from vswitchctl.topology.queries.mirrors import list_declared_mirrors
@@ -213,6 +222,15 @@ def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[s
             Section.NODES.id(name)
             for name, node in topology.nodes.items()
             if isinstance(node, EndpointNode) and (len(node.interfaces) > 1 or isinstance(node, Tun))
+        ],
+    )
+    yield (
+        "external-namespace",
+        "These namespaces belong to other programs, and are assumed to have no undeclared interfaces: {}.",
+        [
+            Section.NODES.id(name)
+            for name, node in topology.nodes.items()
+            if isinstance(node, Namespace) and node.external
         ],
     )
     yield (

@@ -20,7 +20,7 @@ KNOWN_KEYS: Final = {
     "host-port": _NODE_KEYS,
     "interface": _NIC_KEYS,
     "link": "kind cost",
-    "namespace": _NODE_KEYS,
+    "namespace": f"{_NODE_KEYS} external",
     "network": "tenant subnets range reserved vni mac_ageing storm libvirt",
     "port forward": "to affinity",
     "port group": _NIC_KEYS,
