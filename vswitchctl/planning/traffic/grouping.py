@@ -14,11 +14,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS
-from vswitchctl.diagnostics.verification.assertions.attachments import (
-    Attachment,
-    find_attachment,
-    list_attachments,
-)
+from vswitchctl.diagnostics.verification.assertions.attachments import Attachment, find_attachment
 from vswitchctl.diagnostics.verification.assertions.filters import Filter
 from vswitchctl.diagnostics.verification.assertions.parties import Site
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
@@ -66,9 +62,10 @@ _ABSENT: Final = _Signature(-1, -1)
 
 
 @derived(*GRAPH)
-def _place(topology: Topology, stations: tuple[Station, ...]) -> Mapping[str, _Placed]:
+def _place(
+    topology: Topology, stations: tuple[Station, ...], attachments: Mapping[str, Attachment]
+) -> Mapping[str, _Placed]:
     """Return the stations by the names that they have in every version."""
-    attachments = list_attachments(topology)
     targets = nat_targets(topology)
     layouts: dict[Hashable, _Layout] = {}
     placed = {}
@@ -93,7 +90,7 @@ class _Version:
     def __init__(self, site: Site, numbers: dict[Hashable, int]) -> None:
         self._site = site
         self._numbers = numbers
-        self.stations = _place(site.topology, site.stations)
+        self.stations = _place(site.topology, site.stations, site.attachments)
         self._networks = {name: self._number(value) for name, value in _describe_networks(site)}
         self._filters: dict[Filter, int] = {}
         self._signatures: dict[Hashable, _Signature] = {}
