@@ -111,6 +111,22 @@ def test_the_way_through_an_exit_host_is_followed(stack, connect) -> None:
     assert ("a:eth0", "b:eth0") in {(one["source"], one["to"]) for one in differences}
 
 
+def test_an_ipv6_trace_through_an_exit_host_includes_the_reply(stack, connect) -> None:
+    drop_replies = {"direction": "out", "action": "deny", "protocol": "tcp", "stateful": False}
+    address = "2001:db8:c:2::11"
+    for rules, is_answered in ((DENY_SSH, True), ([drop_replies], False)):
+        document = two_tenants({"through_host": True}, {"through_host": True}, rules)
+        for node, network, prefix in (("a", "rn", "fd00:1::"), ("b", "bn", "2001:db8:c:2::")):
+            declared = document["networks"][network]
+            declared["subnets"] = [declared["subnets"], f"{prefix}/64"]
+            declared["gateway"] = [declared["gateway"], f"{prefix}1"]
+            document["nodes"][node]["interfaces"]["eth0"]["ip"].append(f"{prefix}11/64")
+        connect(document, FLOATING, set())
+        view = stack.json("trace", "a", address, "--tcp", "23", code=0 if is_answered else 2)
+        assert view["to"] == "b:eth0"
+        assert view["delivered"] == is_answered
+
+
 def test_the_way_through_a_physical_router_is_undecided(stack, connect) -> None:
     address = "198.51.101.9"
     document = two_tenants(on_wan(0, 11), on_wan(1, 12, floating={address: "b"}), DENY_SSH)

@@ -146,7 +146,7 @@ class TraceService:
         if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED_HOST_MAC:
             forth = _describe_undeclared_destination(forth, source, name)
         is_unnamed_unicast = goal.anything and not is_group
-        if is_unnamed_unicast or goal.floating or _endpoint_reached_through_nat(walk, source, name):
+        if is_unnamed_unicast or goal.floating or _endpoint_across_router(walk, source, name):
             # The request did not identify the receiver, so take it from the trace.
             to = _find_receiver(hosts.names, source, walk, to)
         if forth.verdict != "delivered" or to is None or not packet.has_answer:
@@ -359,7 +359,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     """
     if any(service.endpoint(source.network) in walk.reached for service in _traced_services()):
         return _ANY_RECEIVER, address
-    end = _endpoint_reached_through_nat(walk, source, address)
+    end = _endpoint_across_router(walk, source, address)
     if end:
         return Destination(frozenset({end})), end
     routed = any(step.table == ROUTE.id for step in walk.steps)
@@ -371,13 +371,17 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
     return goal, address
 
 
-def _endpoint_reached_through_nat(walk: Walk, source: Sender, address: str) -> str:
-    """Return the endpoint with IP address `address` if the packet reached it through NAT, or ''."""
-    if not walk.translations:
+def _endpoint_across_router(walk: Walk, source: Sender, address: str) -> str:
+    """Return the endpoint with IP address `address` if the packet crossed a router's outside, or ''.
+
+    Such a packet has passed NAT, or is an IPv6 packet from an uplink, which a router does not translate.
+    """
+    if not walk.translations and source.is_end:
         return ""
+    version = 4 if walk.translations else 6
     for end in walk.reached:
         interface = source.topology.interface(end)
-        if interface is not None and address in _addresses(interface.ip, 4):
+        if interface is not None and address in _addresses(interface.ip, version):
             return end
     return ""
 
