@@ -163,9 +163,9 @@ class _Outside:
                 yield from self._choose_packet(endpoint, way, address, incoming=False)
 
     def _list_incoming(self, endpoint: Endpoint, address: Ranges) -> Iterator[NatPath]:
+        own = endpoint.station.addresses & VERSIONS[self._version]  # NAT may lead to any of them.
         for whole in self._ways.inside(self._party.terminal, endpoint.party.terminal):
-            # NAT may lead to any address of the endpoint.
-            way = whole.narrowed(self._clients, endpoint.station.addresses if whole.targets else address)
+            way = whole.narrowed(self._clients, own if whole.targets else address)
             if not way.is_empty:
                 yield from self._choose_packet(endpoint, way, way.targets or address, incoming=True)
 

@@ -159,6 +159,29 @@ def test_a_floating_ip_is_a_way_in_if_any_outside_client_is_allowed(rule, expect
     assert next(ways, None) == expected
 
 
+DUAL_STACK = """\
+name: t
+networks:
+  web: {subnets: [10.1.0.0/24, "2001:db8:1::/64"], gateway: [10.1.0.1, "2001:db8:1::1"]}
+  wan: {subnets: [198.51.100.0/24, "2001:db8:ff::/64"], gateway: [198.51.100.2, "2001:db8:ff::2"]}
+routers:
+  edge:
+    networks: [web]
+    outside: wan
+    routes: [{to: default, via: 198.51.100.1}, {to: "::/0", via: "2001:db8:ff::1"}]
+    floating: {198.51.100.11: a}
+nodes:
+  br0: {kind: bridge}
+  out: {kind: uplink, bridge: br0, interface: wan0, network: wan}
+  a: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: [10.1.0.5/24, "2001:db8:1::5/64"]}}}
+"""
+
+
+def test_a_floating_ip_is_listed_once_although_the_router_has_ipv6() -> None:
+    paths = find_nat_paths(Expectations(load_text(DUAL_STACK).require()))
+    assert [path.address for path in paths if path.incoming] == ["198.51.100.11", "2001:db8:1::5"]
+
+
 def test_a_machine_in_the_outer_network_sends_to_its_gateway() -> None:
     stored = allocated(with_a_server_outside())
     server, inner = (Sender(stored, end, "br", 1) for end in ("www:eth0", "web1:eth0"))
