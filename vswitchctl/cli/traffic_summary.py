@@ -21,15 +21,25 @@ def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficC
 
 
 def summary_text(changes: Sequence[TrafficChange]) -> str:
-    """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'."""
-    kinds = [change.traffic for change in changes]
+    """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'.
+
+    Everything that opens to the outside is listed, however long the line gets.
+    """
+    kinds = [_name_traffic(change) for change in changes]
     if any(map(_is_all_traffic, kinds)):
         kinds = ["all traffic"]
     sources = []
     for change in changes:
         network, _ = change.networks
         sources.append(change.source if network == "outside" else f"network {network}")
-    return f"up to {_join(kinds, '; ')}: {_join(sources, ', ')} → {_name_destination(changes)}"
+    is_opening = changes[0].gained and changes[0].networks[0] == "outside"
+    traffic = "; ".join(dict.fromkeys(kinds)) if is_opening else _join(kinds, "; ")
+    return f"up to {traffic}: {_join(sources, ', ')} → {_name_destination(changes)}"
+
+
+def _name_traffic(change: TrafficChange) -> str:
+    port = getattr(change, "inside_port", 0)  # Older daemons do not send this field.
+    return f"{change.traffic} (inside port {port})" if port else change.traffic
 
 
 def _is_all_traffic(kind: str) -> bool:

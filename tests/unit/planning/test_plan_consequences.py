@@ -90,9 +90,10 @@ def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> 
         f"address of vm1: 10.1.0.50/24 -> {member.ip}. A running VM will lose connectivity on this "
         "interface until the VM renews its DHCP lease. The VM renews its lease within 60 minutes.",
     ]
-    assert traffic(new, old) == [
-        "Other traffic may change too, because these changes were not fully compared: gateway of network lan"
-    ]
+    *lines, last = traffic(new, old)
+    assert last.endswith("these changes were not fully compared: gateway of network lan")
+    for line in lines:  # The two subnets change sides, and all traffic inside stays the same.
+        assert ("outside (10.1.0.0/24)" if line.startswith("gained") else "outside (10.7.0.0/24)") in line
 
 
 def test_a_joined_vm_whose_address_the_file_takes_gets_another_address() -> None:

@@ -275,6 +275,19 @@ def test_a_new_endpoint_on_a_lan_takes_nothing_away_from_the_outside():
     assert all(line.startswith("gained ") and "pc:eth0" in line for line in lines)
 
 
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_a_subnet_behind_the_router_takes_its_addresses_from_the_outside_and_returns_them(is_declared):
+    open_site = replaced(SITE, ("from: 198.51.100.0/24", "from: 192.0.2.0/24"))
+    apart = replaced(open_site, ("  wan:", "  lab: {subnets: 192.0.2.0/24}\n  wan:"))
+    with_lab = replaced(apart, ("2.0/24}\n", "2.0/24, gateway: 192.0.2.1}\n"), ("[web]", "[web, lab]"))
+    without = apart if is_declared else open_site
+    ssh = "tcp 22: outside (192.0.2.0/24) → mail:eth0, NAT address 198.51.100.11"
+    assert traffic(with_lab, (with_lab, without))[0] == f"gained {ssh}"
+    lost = traffic(without, (without, with_lab))
+    assert f"lost {ssh}" in lost
+    assert "lost all traffic: mail:eth0 → outside (192.0.2.0/24), NAT address 198.51.100.11" in lost
+
+
 def test_a_plan_at_its_work_limit_has_the_outside_first_and_never_claims_the_same_traffic(monkeypatch):
     monkeypatch.setattr(summary, "STEPS_PER_NODE", 0)
     headings = {}
@@ -347,6 +360,15 @@ def test_a_summary_leaves_out_no_network_that_opens_to_the_outside() -> None:
     lines = plain_lines(None, text)
     for number, line in enumerate(lines[1:9]):
         assert line.startswith(f"gained all traffic: the LAN of network n{number}")
+
+
+def test_a_summary_names_every_port_that_opens_to_the_outside() -> None:
+    closed = replaced(SITE, ("protocol: tcp, ports: 80", "protocol: tcp"))
+    forwards = "".join(f'{{port: {8000 + port}, to: "shop:{port}"}}, ' for port in range(1, 26))
+    _, line, _ = plain_lines(closed, replaced(closed, ("forwards: [", f"forwards: [{forwards}")))
+    assert line.startswith("gained up to ")
+    for port in range(1, 26):
+        assert f"tcp {8000 + port} (inside port {port})" in line
 
 
 def test_the_kind_of_address_does_not_read_as_part_of_an_exception() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import subnets
@@ -22,7 +22,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import declared_add
 from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.traffic.grouping import list_groups
-from vswitchctl.planning.traffic.groups import AddressKind, Group
+from vswitchctl.planning.traffic.groups import AddressKind, Group, Role
 from vswitchctl.planning.traffic.reach import Path, Reach, Side, Traffic, find_reach
 from vswitchctl.topology.queries.routing import router_of
 
@@ -52,7 +52,7 @@ class Comparison:
         self._sites = (Site(old, work, mentioned_vms(new)), Site(new, work, mentioned_vms(old)))
         self.groups = list_groups(*self._sites)
         self._areas = {group: _find_areas(group) for group in self.groups}
-        self._hidden: dict[tuple[str, frozenset[str]], Ranges] = {}
+        self._find_inside = cache(self._collect_inside)
 
     def list_differences(self) -> Iterator[Difference]:
         """Yield the traffic from the outside first, so that a work limit cuts off less important traffic."""
@@ -60,7 +60,7 @@ class Comparison:
         inside = [group for group in self.groups if not group.port.is_uplink]
         for senders, receivers in ((uplinks, self.groups), (inside, uplinks), (inside, inside)):
             for sender, receiver in self._list_pairs(senders, receivers):
-                yield from self._compare(self._side(sender, receiver), self._side(receiver, sender))
+                yield from self._compare(sender, receiver)
 
     def _list_pairs(
         self, senders: Sequence[Group], receivers: Sequence[Group]
@@ -82,22 +82,34 @@ class Comparison:
                 return True
         return False
 
-    def _side(self, group: Group, other: Group) -> Side:
-        if not group.port.is_uplink:
+    def _side(self, group: Group, other: Role | None) -> Side:
+        if other is None or not group.port.is_uplink:
             return Side(group, NOTHING)
-        key = (group.port.network, self._areas[other])
-        if key not in self._hidden:
-            self._hidden[key] = Ranges.union(_find_inside(site.topology, *key) for site in self._sites)
-        return Side(group, self._hidden[key])
+        return Side(group, self._find_inside(other.site, group.port.network, other.port.network))
 
-    def _compare(self, sender: Side, receiver: Side) -> Iterator[Difference]:
-        before = find_reach(sender, sender.group.before, receiver, receiver.group.before)
-        after = find_reach(sender, sender.group.after, receiver, receiver.group.after)
-        for gained, more, less in ((True, after, before), (False, before, after)):
+    def _collect_inside(self, site: Site, outer: str, network: str) -> Ranges:
+        """Return the addresses that a network does not find behind the uplinks of the network `outer`.
+
+        A subnet counts only while it is behind the network's router, because it is outside at other times.
+        """
+        outsides = {router.outside for router in site.topology.routers.values()}
+        inner = _find_area(site.topology, network) - outsides - {outer}
+        found = [subnets(site.topology.networks[name].subnets) for name in inner]
+        for topology in (version.topology for version in self._sites):
+            own = subnets(topology.networks[outer].subnets) if outer in topology.networks else NOTHING
+            found += [declared_addresses(topology).get(outer, NOTHING), exit_only_addresses(topology) - own]
+        return Ranges.union(found)
+
+    def _compare(self, a: Group, b: Group) -> Iterator[Difference]:
+        old = (self._side(a, b.before), self._side(b, a.before))
+        new = (self._side(a, b.after), self._side(b, a.after))
+        before = find_reach(old[0], a.before, old[1], b.before)
+        after = find_reach(new[0], a.after, new[1], b.after)
+        for gained, sides, more, less in ((True, new, after, before), (False, old, before, after)):
             for is_certain, path, boxes in self._subtract(more, less):
                 direct = (more.certain if is_certain else more.possible).get(Path(), ())
-                for box in _without_vague(sender.group, receiver.group, boxes):
-                    found = Difference(gained, is_certain, sender, receiver, path, box)
+                for box in _without_vague(a, b, boxes):
+                    found = Difference(gained, is_certain, *sides, path, box)
                     yield from self._mark_implied(found, direct)
 
     def _subtract(self, more: Reach, less: Reach) -> Iterator[tuple[bool, Path, list[Box]]]:
@@ -171,24 +183,11 @@ def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator
             yield box._replace(services=rest)
 
 
-def _find_areas(group: Group) -> frozenset[str]:
-    """Return the networks of a group, and those that its router joins them to."""
-    areas = set[str]()
-    for role in group.roles:
-        topology = role.site.topology
-        areas.add(role.port.network)
-        router = topology.routers.get(router_of(topology).get(role.port.network, ""))
-        if router:
-            areas.update(router.networks, filter(None, [router.outside]))
-    return frozenset(areas)
+def _find_areas(group: Group) -> set[str]:
+    return set[str]().union(*(_find_area(role.site.topology, role.port.network) for role in group.roles))
 
 
-def _find_inside(topology: Topology, outer: str, areas: frozenset[str]) -> Ranges:
-    """Return the addresses that belong to the topology, as seen from the uplinks of the network `outer`."""
-    networks = topology.networks
-    outsides = {router.outside for router in topology.routers.values()}
-    inner_names = areas & (networks.keys() - outsides - {outer})
-    inner = (networks[name].subnets for name in inner_names)
-    own = subnets(networks[outer].subnets) if outer in networks else NOTHING
-    declared = declared_addresses(topology).get(outer, NOTHING)
-    return subnets(chain.from_iterable(inner)) | declared | (exit_only_addresses(topology) - own)
+def _find_area(topology: Topology, network: str) -> set[str]:
+    """Return a network, and those that its router joins it to."""
+    router = topology.routers.get(router_of(topology).get(network, ""))
+    return {*router.networks, router.outside or network} if router else {network}
