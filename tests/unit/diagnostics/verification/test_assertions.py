@@ -415,6 +415,15 @@ def test_the_model_knows_the_further_ways_of_an_exit_host():
     assert "is broken" in asserting("never", f"{inbound}22", router)[0]
 
 
+@pytest.mark.parametrize("own", ["10.20.0.1", "203.0.113.9"])
+def test_always_does_not_vouch_for_the_address_of_an_exit_host(own):
+    forward = f'{{port: 2222, to: "app1:22", host_address: {own}}}'
+    router = with_router(f"through_host: true, routes: {{to: 10.20.0.0/16}}, forwards: [{forward}]")
+    assert "an address of a host" in asserting("always", f"from: {{network: web}}, to: {own}", router)[0]
+    assert asserting("always", "from: {network: web}, to: 10.20.0.5", router) == []
+    assert asserting("always", "from: {network: web}, to: outside", router) == []
+
+
 CLAIMING = """\
 name: claiming
 networks:

@@ -27,6 +27,7 @@ from vswitchctl.diagnostics.verification.assertions.outcome import (
 )
 from vswitchctl.diagnostics.verification.assertions.outside import (
     OUTSIDE,
+    guarded_addresses,
     internet,
     may_be_behind_exit_host,
     privately_forwarded,
@@ -48,6 +49,11 @@ _UNKNOWN_ROUTE = Outcome(
     "undecided",
     "'to' has private addresses, which an exit host forwards to only if its default route leads there",
     remedy="select only public addresses, or list their subnet under the router's 'routes' without 'via'",
+)
+_GUARDED = Outcome(
+    "undecided",
+    "'to' has an address of a host, which a router with 'through_host' keeps closed to most packets",
+    remedy="leave the addresses of hosts out of 'to'",
 )
 _PRIVATE_FORWARD = Outcome(
     "undecided",
@@ -86,14 +92,12 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
                 broken = next(_failures(site, sender, receiver, wanted, pair), None)
                 if broken:
                     return broken
-    outcome = HOLDS
     if not is_checked:
-        outcome = NO_PAIR
-    elif outer_receivers is not None and _may_be_closed(site, senders, outer_receivers):
-        outcome = _UNKNOWN_ROUTE
-    elif outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
-        outcome = _PRIVATE_FORWARD
-    return outcome
+        return NO_PAIR
+    doubt = None if outer_receivers is None else _doubt_about_exit(site, senders, outer_receivers)
+    if doubt is None and outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
+        doubt = _PRIVATE_FORWARD
+    return HOLDS if doubt is None else doubt
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -103,10 +107,14 @@ def _up_to_controller(station: Station) -> Outcome:
     )
 
 
-def _may_be_closed(site: Site, senders: Sequence[_Side], outer: _Side) -> bool:
-    """Check whether the packets may have to pass an exit host that does not forward to their destinations."""
-    networks = _networks_with_exit(site, senders)
-    return any(may_be_behind_exit_host(site.topology, name, outer.addresses) for name in networks)
+def _doubt_about_exit(site: Site, senders: Sequence[_Side], outer: _Side) -> Outcome | None:
+    """Return the reason why an exit host may not forward the packets to their destinations, if any."""
+    for network in _networks_with_exit(site, senders):
+        if outer.addresses & guarded_addresses(site.topology):
+            return _GUARDED
+        if may_be_behind_exit_host(site.topology, network, outer.addresses):
+            return _UNKNOWN_ROUTE
+    return None
 
 
 def _may_be_out_of_reach(site: Site, receivers: Sequence[_Side], wanted: Ranges) -> bool:

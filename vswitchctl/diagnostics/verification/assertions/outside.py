@@ -28,6 +28,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
     network_labels,
 )
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.placement import tunnel_addresses
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
 from vswitchctl.topology.queries.nat import split_port
@@ -47,7 +48,16 @@ EXAMPLES: Final = (single_addresses(["203.0.113.5", "2001:db8:ffff::5"]), _PUBLI
 def internet(topology: Topology) -> Ranges:
     """Return the addresses that `outside` stands for in `always`."""
     own = subnets(subnet for network in topology.networks.values() for subnet in network.subnets)
-    return (_PUBLIC - own) & undeclared_addresses(topology)
+    return (_PUBLIC - own - guarded_addresses(topology)) & undeclared_addresses(topology)
+
+
+def guarded_addresses(topology: Topology) -> Ranges:
+    """Return the addresses of hosts that the file names. The guard of an exit drops packets to them."""
+    exits = find_exits(topology)
+    addresses = list(tunnel_addresses(topology).values()) if exits else []
+    for found in exits:
+        addresses += [str(address) for _, address in found.port_addresses]
+    return single_addresses(addresses)
 
 
 def may_be_behind_exit_host(topology: Topology, network: str, addresses: Ranges) -> bool:
