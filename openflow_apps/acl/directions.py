@@ -122,6 +122,10 @@ def _match_flags(*flags: int) -> tuple[int, int]:
 class Direction:
     """The ACL tables and flow templates for either inbound or outbound packets.
 
+    A packet passes four tables. `ct_table` sends it to conntrack, `set_table` selects the interface's rule
+    set, `acl_table` decides about it, and `commit_table` enforces the decision. A template that has neither
+    actions nor `goto` drops the packet.
+
     `port_field` holds the port of the filtered interface. `RuleTables` explains `peer`.
     """
 
@@ -144,23 +148,9 @@ class Direction:
         self.rule_tables = RuleTables(self.acl, self.commit, self.next, peer)
         self.port_field = port_field
         self.inbound = port_field is OUT_PORT
-        to_conntrack = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
-        tracked = [
-            Template(self.ct, TRACKED, {port_field: Var("port"), f.ETH_TYPE: ip}, to_conntrack) for ip in IPS
-        ]
-        select_acl_set = Template(
-            self.set, TRACKED, {port_field: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
-        )
-        untrackable = Template(self.ct, UNTRACKABLE, {port_field: Var("port")})
-        # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
-        drop_own_flood = []
-        if self.inbound:
-            to_sender: Match = {f.IN_PORT: Var("port"), OUT_PORT: Var("port")}
-            drop_own_flood.append(Template(CT_TO, FLOOD_TO_SENDER, to_sender))
-        self.of_port = {
-            False: (*tracked, select_acl_set, *drop_own_flood),
-            True: (*tracked, select_acl_set, *drop_own_flood, untrackable),
-        }
+        port_templates = self._port_templates()
+        drop_non_ip = Template(self.ct, UNTRACKABLE, {port_field: Var("port")})
+        self.of_port = {False: port_templates, True: (*port_templates, drop_non_ip)}
         """The flow templates that send an interface's packets through conntrack and then to its ACLs.
 
         The key is True for an interface with ACL rules in this direction.
@@ -177,8 +167,20 @@ class Direction:
             *recovered.unanswered(),
             Template(self.acl, DEFAULT, {}, [load(DENIED, 1)], goto=self.commit),
         ]
-        self._rejecting = list(self._reject_templates())
+        self._templates_for_rejects = list(self._reject_templates())
         self._default_templates = [Template(table, DEFAULT, {}, goto=NEXT) for table in (self.ct, self.set)]
+
+    def _port_templates(self) -> tuple[Template, ...]:
+        """Return the templates that send a port's IP packets to conntrack, and then select its rule set."""
+        of_port: Match = {self.port_field: Var("port")}
+        to_conntrack = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
+        templates = [Template(self.ct, TRACKED, {**of_port, f.ETH_TYPE: ip}, to_conntrack) for ip in IPS]
+        templates.append(Template(self.set, TRACKED, of_port, [load(ACL_SET, Var("set"))], goto=self.acl))
+        if self.inbound:
+            # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
+            to_sender: Match = {f.IN_PORT: Var("port"), OUT_PORT: Var("port")}
+            templates.append(Template(CT_TO, FLOOD_TO_SENDER, to_sender))
+        return tuple(templates)
 
     def _exemption_templates(self) -> Iterator[Template]:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
@@ -194,19 +196,22 @@ class Direction:
             ip = f.ETH_TYPE_IPV4 if protocol == f.PROTO_ICMP else f.ETH_TYPE_IPV6
             for icmp_type in icmp_types:
                 match: Match = {f.ETH_TYPE: ip, f.IP_PROTO: protocol, ICMP_TYPES[protocol]: icmp_type}
-                yield Template(self.ct, UNTRACKED_ICMP, match, reset_verdict, self.set)
+                yield Template(self.ct, UNTRACKED_ICMP, match, reset_verdict, goto=self.set)
 
     def _state_templates(self) -> Iterator[Template]:
         """Yield the templates that allow or drop a packet by its connection state.
 
         The templates cover invalid packets, replies, related packets and non-first fragments.
         """
+        # Drop invalid packets, and the replies and related packets of a blocked connection.
         yield Template(self.acl, INVALID, {f.CT_STATE: _match_flags(INV)})
         for state_flag in (RPL, REL):
             yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: _IS_ENDED})
+        # Allow the other replies and related packets. A new related connection must also be committed.
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(EST, RPL)}, goto=NEXT)
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(NEW, REL)}, goto=self.commit)
         yield Template(self.acl, REPLY - 1, {f.CT_STATE: _match_flags(REL)}, goto=NEXT)
+        # Later fragments have no ports for a rule to match, so they pass unless their connection is blocked.
         for ip in IPS:
             later_fragment: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER_FRAGMENT}
             ended: Match = {**later_fragment, f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
@@ -218,23 +223,23 @@ class Direction:
 
         The flows also block or unblock an existing connection if the ACL rules have changed.
         """
-        established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _NOT_ENDED}
-        ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
-        end = [load(ENDED_MARK, 1)]
-        resume = [load(ENDED_MARK, 0)]
+        is_open: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _NOT_ENDED}
+        is_blocked: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
+        block = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
+        unblock = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 0)])
         record_commit = [] if self.inbound else [record_commit_action()]
         for ip in IPS:
             family: Match = {f.ETH_TYPE: ip}
-            denied: Match = {**family, DENIED: 1, **established}
-            yield Template(self.commit, REVOKED, denied, [ct(ZONE, commit=True, execute=end)])
+            no_longer_allowed: Match = {**family, DENIED: 1, **is_open}
+            yield Template(self.commit, REVOKED, no_longer_allowed, [block])
             for priority, match, actions in self.openings(ip):
                 yield Template(self.commit, priority, match, actions, goto=NEXT)
-            # A data connection keeps the marks of its control connection, which say who opened that one.
+            # A related connection, such as FTP data, keeps the marks of its control connection.
             data_connection: Match = {**family, f.CT_STATE: _match_flags(NEW, REL)}
             yield Template(self.commit, RELATED, data_connection, [ct(ZONE, commit=True)], goto=NEXT)
-            allowed_again: Match = {**family, **ended}
-            resume_actions = [ct(ZONE, commit=True, execute=resume), *record_commit]
-            yield Template(self.commit, ALLOWED, allowed_again, resume_actions, goto=NEXT)
+            # This match needs no test of DENIED, because the flow at REFUSED drops denied packets first.
+            allowed_again: Match = {**family, **is_blocked}
+            yield Template(self.commit, ALLOWED, allowed_again, [unblock, *record_commit], goto=NEXT)
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
@@ -255,23 +260,25 @@ class Direction:
         Multicast and flooded packets are dropped silently. They reach many ports, and the switch must reply
         only on behalf of the intended receiver.
         """
-        punted = tenant_punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER, self.commit)
-        match: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
+        opcode = Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER
+        send_reply = tenant_punt(opcode, self.commit)
+        needs_reply: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
         if self.inbound:
-            match = {**match, FLOODED: 0}
+            needs_reply = {**needs_reply, FLOODED: 0}
+        block = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
         for ip in IPS:
-            revoked: Match = {
-                **match,
+            no_longer_allowed: Match = {
+                **needs_reply,
                 DENIED: 1,
                 f.ETH_TYPE: ip,
                 f.CT_STATE: _match_flags(EST),
                 f.CT_MARK: _NOT_ENDED,
             }
-            end = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
-            yield Template(self.commit, REVOKED_WITH_REPLY, revoked, [end, *punted])
-        yield Template(self.commit, STATELESS_WITH_REPLY, {**match, DENIED: 0}, punted)
+            yield Template(self.commit, REVOKED_WITH_REPLY, no_longer_allowed, [block, *send_reply])
+        # A stateless rule sets REJECTED without DENIED, so its packets never block a connection.
+        yield Template(self.commit, STATELESS_WITH_REPLY, {**needs_reply, DENIED: 0}, send_reply)
         yield Template(self.commit, STATELESS_REJECT, {REJECTED: 1, DENIED: 0})
-        yield Template(self.commit, REFUSED_WITH_REPLY, {**match, DENIED: 1}, punted)
+        yield Template(self.commit, REFUSED_WITH_REPLY, {**needs_reply, DENIED: 1}, send_reply)
 
     def shared_flows(self, flow_cookie: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
         """Yield the conntrack flows that all ports of a bridge share.
@@ -282,7 +289,7 @@ class Direction:
         if tracked:
             templates += self._shared_templates
         if rejecting:
-            templates += self._rejecting
+            templates += self._templates_for_rejects
         for template in templates:
             yield template(flow_cookie)
 
@@ -298,8 +305,8 @@ class Direction:
         """Yield the flows that allow all inbound or all outbound packets, including invalid packets."""
         match: Match = {ACL_SET: number}
         yield flow(self.acl, OPEN, match, goto=self.commit, cookie=flow_cookie)
-        untracked: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
-        yield flow(self.acl, INVALID + 1, untracked, goto=NEXT, cookie=flow_cookie)
+        invalid: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
+        yield flow(self.acl, INVALID + 1, invalid, goto=NEXT, cookie=flow_cookie)
         if self.inbound:
             yield allow_echo_replies(number, flow_cookie)
 

@@ -55,8 +55,14 @@ OTHER_SOURCE = 95
 DNS_PORT = 53
 """The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
 
+# The UDP ports of DHCPv4 (RFC 2131 section 4.1) and DHCPv6 (RFC 8415 section 7.2).
+_DHCPV4_PORTS: Match = {f.UDP_SRC: 68, f.UDP_DST: 67}
+_DHCPV6_PORTS: Match = {f.UDP_SRC: 546, f.UDP_DST: 547}
+
 _IPV4_BROADCAST = 0xFFFFFFFF
 
+# In the templates, the variable "mac" is the service's MAC address, "gateway" is the gateway's MAC address,
+# and "address" is one of the service's IP addresses.
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _V4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
 _V6: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6}
@@ -64,11 +70,12 @@ _UDP: Match = {f.IP_PROTO: f.PROTO_UDP}
 _TCP: Match = {f.IP_PROTO: f.PROTO_TCP}
 _ICMPV6: Match = {**_V6, f.IP_PROTO: f.PROTO_ICMPV6}
 _IN_NETWORK: Match = {NETWORK: Var("network")}
-_TO_SERVICE: list[Action] = [set_field(f.ETH_DST, Var("mac")), load(MESH, SERVICE)]
+_DELIVER_TO_SERVICE: list[Action] = [set_field(f.ETH_DST, Var("mac")), load(MESH, SERVICE)]
 
 
 def _to_service_template(match: Match, *actions: Action) -> Template:
-    return Template(ARP_ND, TO_SERVICE, {**_IN_NETWORK, **match}, [*actions, *_TO_SERVICE], goto=NEXT)
+    """Return the template that applies `actions` to the matching frames and delivers them to the service."""
+    return Template(ARP_ND, TO_SERVICE, {**_IN_NETWORK, **match}, [*actions, *_DELIVER_TO_SERVICE], goto=NEXT)
 
 
 _FROM_PORT: Match = {f.IN_PORT: Var("port")}
@@ -90,12 +97,8 @@ _FROM_SERVICE_PORT = (
 # Send every DHCP request to the DHCP service, whatever its destination address.
 # Broadcast DHCPv4 requests, because Linux drops unicast from 0.0.0.0 or to an old address.
 _DHCP_REQUESTS = {
-    4: [
-        _to_service_template(
-            {**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, _IPV4_BROADCAST)
-        )
-    ],
-    6: [_to_service_template({**_V6, **_UDP, f.UDP_SRC: 546, f.UDP_DST: 547})],
+    4: [_to_service_template({**_V4, **_UDP, **_DHCPV4_PORTS}, set_field(f.IPV4_DST, _IPV4_BROADCAST))],
+    6: [_to_service_template({**_V6, **_UDP, **_DHCPV6_PORTS})],
 }
 _ROUTER_SOLICITATION: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_RS}
 _SOLICIT_SERVICE = _to_service_template(_ROUTER_SOLICITATION)
@@ -105,7 +108,7 @@ _SOLICIT_ALL_ROUTERS = Template(
     ARP_ND,
     TO_SERVICE,
     {**_IN_NETWORK, **_ROUTER_SOLICITATION},
-    [apart(*_TO_SERVICE, resubmit(QOS_FROM))],
+    [apart(*_DELIVER_TO_SERVICE, resubmit(QOS_FROM))],
     goto=NEXT,
 )
 # Redirect DNS queries for the gateway's IP address to the DNS service.
@@ -140,8 +143,8 @@ _REDIRECT_TO_GATEWAY = Template(
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""
-_ADVERTISED = _to_service_template({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
-_ADVERTISED_TO_GATEWAY = _to_service_template(
+_ND_REPLY_TO_SERVICE = _to_service_template({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
+_ND_REPLY_TO_GATEWAY = _to_service_template(
     {**_ADVERTISEMENT, f.ETH_DST: Var("gateway"), f.IPV6_DST: Var("address"), f.ND_TARGET: _LINK_LOCAL}
 )
 _ARP_REPLY = Template(
@@ -163,7 +166,11 @@ def service_sources(service: SwitchService) -> Iterator[Flow]:
 
 
 def request_flows(service: SwitchService) -> Iterator[Flow]:
-    """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service."""
+    """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service.
+
+    An address is `routed` if the service shares it with the network's gateway. The service then gets only the
+    DNS queries for that address.
+    """
     flow_cookie = cookie(service.owner)
     variables = {"network": service.tag, "mac": service.mac}
     for version in sorted({address.version for address in service.addresses}):
@@ -173,29 +180,31 @@ def request_flows(service: SwitchService) -> Iterator[Flow]:
         templates = _DNS_TO_GATEWAY if address.routed else _TO_OWN_ADDRESS
         for template in templates[address.version]:
             yield template(flow_cookie, **variables, address=address.address)
-    yield from _link_local_flows(service, flow_cookie)
+    yield from _ipv6_discovery_flows(service, flow_cookie)
+    yield from _redirect_flows(service, flow_cookie)
     yield _ARP_REPLY(flow_cookie, **variables)
     yield _DROP_OTHER(flow_cookie, **variables)
 
 
-def _link_local_flows(service: SwitchService, flow_cookie: int) -> Iterator[Flow]:
-    """Yield the flows for IPv6 router and neighbour discovery, and for clients that route via the service.
+def _ipv6_discovery_flows(service: SwitchService, flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows for IPv6 router and neighbour discovery."""
+    ipv6_addresses = [served for served in service.addresses if served.version == 6]
+    if not ipv6_addresses:
+        return
+    gateway_addresses = [served.address for served in ipv6_addresses if served.routed]
+    variables = {"network": service.tag, "mac": service.mac}
+    solicit = _SOLICIT_SERVICE if gateway_addresses else _SOLICIT_ALL_ROUTERS
+    yield solicit(flow_cookie, **variables)
+    for template in _TO_OWN_ADDRESS[6]:
+        yield template(flow_cookie, **variables, address=service.link_local)
+    if gateway_addresses:
+        yield _ND_REPLY_TO_SERVICE(flow_cookie, **variables)
+    for address in gateway_addresses:
+        yield _ND_REPLY_TO_GATEWAY(flow_cookie, **variables, gateway=service.gateway, address=address)
 
-    An address is `routed` if the service shares it with the network's gateway.
-    """
-    gateway_ipv6_addresses = [
-        served.address for served in service.addresses if served.routed and served.version == 6
-    ]
-    if any(address.version == 6 for address in service.addresses):
-        solicit = _SOLICIT_SERVICE if gateway_ipv6_addresses else _SOLICIT_ALL_ROUTERS
-        yield solicit(flow_cookie, network=service.tag, mac=service.mac)
-        for template in _TO_OWN_ADDRESS[6]:
-            yield template(flow_cookie, network=service.tag, mac=service.mac, address=service.link_local)
-    if gateway_ipv6_addresses:
-        yield _ADVERTISED(flow_cookie, network=service.tag, mac=service.mac)
-    for address in gateway_ipv6_addresses:
-        variables = {"network": service.tag, "mac": service.mac, "gateway": service.gateway}
-        yield _ADVERTISED_TO_GATEWAY(flow_cookie, **variables, address=address)
+
+def _redirect_flows(service: SwitchService, flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows that give the gateway the packets of clients that use the service as their router."""
     for version in sorted({address.version for address in service.addresses if address.routed}):
         ethertype = f.ETH_TYPE_IPV4 if version == 4 else f.ETH_TYPE_IPV6
         yield _REDIRECT_TO_GATEWAY(

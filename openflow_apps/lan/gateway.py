@@ -59,11 +59,11 @@ PLAIN = 0
 
 # In the templates, the variable "gateway" is the MAC address that all hosts share, and "mac" is this host's
 # MAC address on the LAN. "watch" is the patch port that sends and receives the heartbeats.
-_IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
-_OUT: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
-_FROM_GATEWAY: Match = {**_OUT, f.ETH_SRC: Var("gateway")}
+_IN_THROUGH_UPLINK: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
+_OUT_THROUGH_UPLINK: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
+_FROM_GATEWAY: Match = {**_OUT_THROUGH_UPLINK, f.ETH_SRC: Var("gateway")}
 _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_CODE: 0}
-_TO_GROUP = (f.GROUP_BIT, f.GROUP_BIT)
+_MULTICAST = (f.GROUP_BIT, f.GROUP_BIT)
 
 
 def _next_table(port: SwitchPort) -> Table:
@@ -78,7 +78,7 @@ _TO_LOCAL_GATEWAY = {
     next_table: Template(
         LAN_FROM,
         TO_GATEWAY,
-        {**_IN, f.ETH_DST: Var("mac")},
+        {**_IN_THROUGH_UPLINK, f.ETH_DST: Var("mac")},
         [set_field(f.ETH_DST, Var("gateway"))],
         goto=next_table,
     )
@@ -86,14 +86,14 @@ _TO_LOCAL_GATEWAY = {
 }
 # A physical switch floods frames for the gateway if it has forgotten the gateway's MAC address.
 # Standby hosts drop frames for the gateway's shared MAC address, so that only the active host routes them.
-_DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN, f.ETH_DST: Var("gateway")})
+_DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN_THROUGH_UPLINK, f.ETH_DST: Var("gateway")})
 _DROP_REQUEST = {
     4: Template(
         LAN_FROM,
         ARP_OR_ND,
         {
-            **_IN,
-            f.ETH_DST: _TO_GROUP,
+            **_IN_THROUGH_UPLINK,
+            f.ETH_DST: _MULTICAST,
             f.ETH_TYPE: f.ETH_TYPE_ARP,
             f.ARP_OP: f.ARP_REQUEST,
             f.ARP_TPA: Var("address"),
@@ -102,7 +102,13 @@ _DROP_REQUEST = {
     6: Template(
         LAN_FROM,
         ARP_OR_ND,
-        {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
+        {
+            **_IN_THROUGH_UPLINK,
+            f.ETH_DST: _MULTICAST,
+            **_ND,
+            f.ICMPV6_TYPE: f.ICMPV6_NS,
+            f.ND_TARGET: Var("address"),
+        },
     ),
 }
 # Drop other hosts' advertisements of the gateway, so that endpoints keep their local gateway.
@@ -110,13 +116,19 @@ _DROP_REQUEST = {
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
     ARP_OR_ND,
-    {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ND_TARGET: Var("address")},
+    {
+        **_IN_THROUGH_UPLINK,
+        f.ETH_DST: _MULTICAST,
+        **_ND,
+        f.ICMPV6_TYPE: f.ICMPV6_NA,
+        f.ND_TARGET: Var("address"),
+    },
 )
 _CCM: Match = {f.ETH_TYPE: f.ETH_TYPE_CFM, f.ETH_DST: CCM_DESTINATION}
 _RECEIVE_HEARTBEAT = Template(LAN_FROM, HEARTBEAT, {f.IN_PORT: Var("port"), **_CCM}, [output(Var("watch"))])
-_STRAY = Template(LAN_FROM, STRAY, {f.IN_PORT: Var("port"), **_CCM})
+_DROP_STRAY_HEARTBEAT = Template(LAN_FROM, STRAY, {f.IN_PORT: Var("port"), **_CCM})
 # Other hosts accept heartbeats in every routed network, so drop those that an endpoint sends to the LAN.
-_FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_CCM})
+_DROP_FORGED_HEARTBEAT = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_CCM})
 
 
 def _output_actions(tagged: bool, /) -> list[Action]:
@@ -125,6 +137,8 @@ def _output_actions(tagged: bool, /) -> list[Action]:
 
 def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
     """Return the flow templates that send a gateway's frame to the LAN from this host's MAC address.
+
+    The key is True for a network that has a VLAN tag on the uplink.
 
     The flows modify a copy, because the original frame may still be flooded to other ports.
     """
@@ -139,27 +153,29 @@ def _output_templates(priority: int, match: Match, *changes: Action) -> dict[boo
     }
 
 
+# The key is True for a tagged network. The tag is popped again, because other ports may get the frame too.
 _PLAIN = {
-    False: Template(LAN_TO, PLAIN, _OUT, _output_actions(False)),
-    True: Template(LAN_TO, PLAIN, _OUT, [*_output_actions(True), pop_vlan()]),
+    False: Template(LAN_TO, PLAIN, _OUT_THROUGH_UPLINK, _output_actions(False)),
+    True: Template(LAN_TO, PLAIN, _OUT_THROUGH_UPLINK, [*_output_actions(True), pop_vlan()]),
 }
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _SET_ARP_SENDER_MAC = set_field(f.ARP_SHA, Var("mac"))
 _ADVERTISEMENT: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NA}
+# By IP version, the frames that announce the gateway: gratuitous ARP, and multicast advertisements.
 _ANNOUNCEMENT: dict[int, Match] = {
     4: {**_ARP, f.ARP_TPA: Var("address")},
-    6: {**_ADVERTISEMENT, f.ETH_DST: _TO_GROUP},
+    6: {**_ADVERTISEMENT, f.ETH_DST: _MULTICAST},
 }
 _REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
 _SOLICITATION: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NS}
-_FRAMES = _output_templates(FROM_GATEWAY, {})
+_OTHER_FRAMES = _output_templates(FROM_GATEWAY, {})
 _ARPS = _output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
 # Keep the gateway's IP address out of the ARP and ND requests that go to the LAN.
 # Send ARP requests from 0.0.0.0, which all operating systems accept (RFC 5227 section 1.1).
 # Send neighbour solicitations from a link-local address.
-_PROBES = _output_templates(REQUEST, _REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
+_ARP_PROBES = _output_templates(REQUEST, _REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
 )
@@ -183,11 +199,14 @@ def _divide_addresses(gateway: LanGateway) -> tuple[list[tuple[int, int]], list[
 
     Each address is a pair of the IP version and the address as an integer.
     """
+    # The active host announces the gateway's addresses and the NAT pool. The addresses in `own` and `others`
+    # belong to one particular host, whichever host is active.
     pool = [(4, address) for address in gateway.pool]
     shared = [*gateway.addresses, *pool]
     local = [(4, address) for address in gateway.own]
     remote = [(4, address) for address in gateway.others]
-    if gateway.answers:
+    is_active_host = gateway.answers
+    if is_active_host:
         return shared + local, remote
     return local, shared + remote
 
@@ -200,18 +219,42 @@ def gateway_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
     flow_cookie = cookie(gateway.owner)
     uplink = {"port": gateway.ofport, "network": gateway.tag}
     yield _TO_LOCAL_GATEWAY[next_table](flow_cookie, **uplink, mac=gateway.mac, gateway=gateway.gateway)
-    tagged = gateway.vid is not None
-    variables = {**uplink, "gateway": gateway.gateway, "mac": gateway.mac}
+    yield from _sending_flows(gateway, flow_cookie)
+    yield from _announcement_flows(gateway, flow_cookie)
+
+
+def _sending_variables(gateway: LanGateway) -> dict[str, int]:
+    """Return the variables of the templates that `_output_templates` builds."""
+    variables = {
+        "port": gateway.ofport,
+        "network": gateway.tag,
+        "gateway": gateway.gateway,
+        "mac": gateway.mac,
+    }
     if gateway.vid is not None:
         variables["vid"] = VID_PRESENT | gateway.vid
+    return variables
+
+
+def _sending_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows that send the gateway's frames to the LAN from this host's MAC address."""
+    tagged = gateway.vid is not None
+    variables = _sending_variables(gateway)
     versions = {version for version, _ in gateway.addresses}
-    yield _FRAMES[tagged](flow_cookie, **variables)
+    yield _OTHER_FRAMES[tagged](flow_cookie, **variables)
     if 4 in versions:
         yield _ARPS[tagged](flow_cookie, **variables)
-        yield _PROBES[tagged](flow_cookie, **variables)
+        yield _ARP_PROBES[tagged](flow_cookie, **variables)
     if 6 in versions:
         yield _ADVERTISEMENTS[tagged](flow_cookie, **variables)
         yield _LOCAL_SOLICITATIONS[tagged](flow_cookie, **variables, address=link_local(gateway.mac))
+
+
+def _announcement_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]:
+    """Yield the flows that let only one host announce each address and answer the requests for it."""
+    uplink = {"port": gateway.ofport, "network": gateway.tag}
+    tagged = gateway.vid is not None
+    variables = _sending_variables(gateway)
     for version, address in gateway.addresses:
         if version == 6:
             yield _ANNOUNCED_BY_ANOTHER(flow_cookie, **uplink, address=address)
@@ -219,9 +262,10 @@ def gateway_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
     for version, address in announced_ips:
         if version == 4:
             yield _GRATUITOUS[tagged](flow_cookie, **variables, address=address)
-    if not gateway.answers:
+    is_standby_host = not gateway.answers
+    if is_standby_host:
         yield _DROP_ON_STANDBY(flow_cookie, **uplink, gateway=gateway.gateway)
-        if 6 in versions:
+        if any(version == 6 for version, _ in gateway.addresses):
             yield _DROP_ANNOUNCEMENT[6](flow_cookie, **uplink, gateway=gateway.gateway)
     for version, address in suppressed_ips:
         yield _DROP_REQUEST[version](flow_cookie, **uplink, address=address)
@@ -239,16 +283,8 @@ def lan_flows(
     next_tables = {port.ofport: _next_table(port) for port in ports}
     heartbeat_ports = {watch.ofport for watch in watches}
     for port in ports:
-        if port.ofport in heartbeat_ports:
-            continue
-        yield _FROM_UPLINK[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
-        yield _STRAY(cookie(port.owner), port=port.ofport)
-        yield _FORGED(cookie(port.owner), port=port.ofport)
-        for membership in port.memberships:
-            if membership.gateway:
-                vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
-                template = _PLAIN[membership.vid is not None]
-                yield template(cookie(port.owner), network=membership.tag, port=port.ofport, **vid)
+        if port.ofport not in heartbeat_ports:
+            yield from _uplink_flows(port, next_tables[port.ofport])
     for gateway in gateways:
         yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:
@@ -256,6 +292,19 @@ def lan_flows(
         yield _RECEIVE_HEARTBEAT(flow_cookie, port=watch.uplink, watch=watch.ofport)
         copies = [_heartbeat_copy(watch.uplink, vid, watch.mac) for vid in watch.vids]
         yield flow(LAN_FROM, HEARTBEAT, {f.IN_PORT: watch.ofport}, copies, cookie=flow_cookie)
+
+
+def _uplink_flows(port: SwitchPort, next_table: Table) -> Iterator[Flow]:
+    """Yield an uplink's flows for the frames that are neither from nor to a gateway."""
+    flow_cookie = cookie(port.owner)
+    yield _FROM_UPLINK[next_table](flow_cookie, port=port.ofport)
+    yield _DROP_STRAY_HEARTBEAT(flow_cookie, port=port.ofport)
+    yield _DROP_FORGED_HEARTBEAT(flow_cookie, port=port.ofport)
+    for membership in port.memberships:
+        if membership.gateway:
+            vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
+            tagged = membership.vid is not None
+            yield _PLAIN[tagged](flow_cookie, network=membership.tag, port=port.ofport, **vid)
 
 
 def _heartbeat_copy(uplink: int, vid: int | None, mac: int) -> Action:

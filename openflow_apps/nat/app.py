@@ -8,6 +8,9 @@ their translation when the rules change.
 
 If several hosts share the outside LAN, the active gateway host performs source NAT and port forwarding. A
 floating IP is translated on its VM's host.
+
+In a `SwitchNat`, `answers` is true on the active gateway host, and `host` is that host's MAC address.
+`router` is the router's ID, and `outer` is a second router ID that stands for the outside network.
 """
 
 from __future__ import annotations
@@ -47,6 +50,7 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
+    Action,
     clear_in_port,
     load,
     nat,
@@ -118,6 +122,7 @@ Both flags are checked, because the kernel and userspace datapaths set different
 
 _NEW_WITHOUT_TRANSLATION = (0x01, 0xC1)  # +new-snat-dnat
 _ONE_ADDRESS = 0xFFFFFFFF
+_ONE_PORT = 0xFFFF
 _OF_ROUTER: Match = {ROUTER: Var("router"), **IPV4}
 
 
@@ -135,7 +140,9 @@ _LOOKUP_FROM_LAN = _lookup_template({})
 _FROM_OUTSIDE = Template(
     L2_LOOKUP, NOT_ROUTED, {f.IN_PORT: Var("port"), NETWORK: Var("network"), f.ETH_DST: Var("mac")}
 )
-_OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
+_OUT_EXISTING = Template(
+    NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False)
+)
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
 # Count the new connections that fail because source NAT has no free port.
 # Match only new connections, so that invalid packets are not counted.
@@ -147,16 +154,16 @@ _OUT_EXHAUSTED = Template(
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
 _TO_NEXT_HOP = {
-    after: Template(
+    next_table: Template(
         NAT_OUT_DONE,
         ANY,
         {NETWORK: Var("network"), f.ETH_DST: Var("mac")},
         [set_field(f.ETH_SRC, Var("gateway")), set_field(f.ETH_DST, Var("onward")), clear_in_port()],
-        goto=after,
+        goto=next_table,
     )
-    for after in (NEXT_HOP, CT_TO)
+    for next_table in (NEXT_HOP, CT_TO)
 }
-_IN_KNOWN = Template(NAT_IN, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_IN_DONE, commit=False))
+_IN_EXISTING = Template(NAT_IN, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_IN_DONE, commit=False))
 _IN_FAILED = Template(NAT_IN_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
 _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 
@@ -167,13 +174,13 @@ def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     If several hosts share the outside LAN, the flows accept any source MAC address, because each host uses
     its own.
     """
-    mark = cookie(router.owner)
+    flow_cookie = cookie(router.owner)
     variables = {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
-        yield _LOOKUP_FROM_LAN(mark, **variables, router=router.router)
+        yield _LOOKUP_FROM_LAN(flow_cookie, **variables, router=router.router)
         return
-    yield _LOOKUP(mark, **variables, router=router.router, gateway=router.gateway)
-    yield _FROM_OUTSIDE(mark, **variables)
+    yield _LOOKUP(flow_cookie, **variables, router=router.router, gateway=router.gateway)
+    yield _FROM_OUTSIDE(flow_cookie, **variables)
 
 
 @cache
@@ -182,7 +189,8 @@ def _address_templates(
 ) -> tuple[Template, ...]:
     """Return the flow templates for a NAT rule that replaces an IP address.
 
-    The template variable `before` is the original address, and `after` is the new address.
+    The template variable `before` is the original address, and `after` is the new address. `mask` selects
+    the bits of `before` that must match, so a mask of 0 matches every address.
     """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
     match = dict(_OF_ROUTER)
@@ -199,12 +207,12 @@ def _address_templates(
 
 
 def _fill_templates(
-    templates: Iterable[Template], mark: int, router: SwitchNat, **values: int
+    templates: Iterable[Template], flow_cookie: int, router: SwitchNat, **values: int
 ) -> Iterator[Flow]:
     """Yield a router's NAT flows by filling in the variables of the given flow templates."""
     values |= {"router": router.router, "zone": router.zone}
     for template in templates:
-        yield template(mark, **{name: values[name] for name in template.vars})
+        yield template(flow_cookie, **{name: values[name] for name in template.vars})
 
 
 def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
@@ -214,74 +222,89 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
     used, because userspace conntrack ignores it (nat_range_hash in lib/conntrack.c, Open vSwitch 3.1).
     """
     templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, available_helpers(router))
-    mark = cookie(router.owner, SOURCE_RULE)
+    flow_cookie = cookie(router.owner, SOURCE_RULE)
     for share in range(pool.shares):
-        yield from _fill_templates(templates, mark, router, before=share, after=pool.paired_address(share))
-
-
-def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
-    mark = cookie(router.owner, SOURCE_RULE)
-    number = router.router
-    zone = router.zone
-    floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
-    for floating_ip in router.floating:
-        rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
-        if router.answers or not floating_ip.pooled:
-            yield from _fill_templates(
-                floating, rule, router, before=floating_ip.inner, after=floating_ip.address
-            )
-    if router.answers:
-        yield from _forward_reply_flows(router)
-    if not router.answers:
-        # Only the active gateway host counts packets in the statistics of a NAT rule.
-        yield _OUT_TO_ACTIVE_HOST(cookie(router.owner), router=number)
-    elif router.pool is None:
-        yield _OUT_KNOWN(mark, router=number, zone=zone)
-    else:
-        yield from _source_nat(router, router.pool)
-        yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=number)
-    # Omit the NAT rule's number from the cookie, so that the rule's statistics count each packet once.
-    mark = cookie(router.owner)
-    yield _OUT_FAILED(mark, router=number)
-    for address, length in router.prefixes:
-        match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
-        mac = _translating_host_mac(router, address, length)
-        if mac:
-            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), clear_in_port()]
-            yield flow(NAT_OUT_DONE, TO_OUTER, match, onward, CT_TO, cookie=mark)
-        else:
-            yield flow(NAT_OUT_DONE, TO_OUTER, match, [load(ROUTER, router.outer)], ROUTE, cookie=mark)
-    for hop in router.hops:
-        next_table = NEXT_HOP if hop.asked else CT_TO
-        yield _TO_NEXT_HOP[next_table](
-            mark, network=router.tag, mac=hop.mac, onward=hop.onward, gateway=router.gateway
+        yield from _fill_templates(
+            templates, flow_cookie, router, before=share, after=pool.paired_address(share)
         )
 
 
-def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
-    mark = cookie(router.owner, SOURCE_RULE)
+def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
+    """Yield the flows of table nat_out, which translate the source of a router's outbound packets."""
+    is_active_host = router.answers
+    templates = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
+    for floating_ip in router.floating:
+        rule_cookie = cookie(router.owner, FLOATING_RULE + floating_ip.number)
+        if is_active_host or not floating_ip.pooled:
+            yield from _fill_templates(
+                templates, rule_cookie, router, before=floating_ip.inner, after=floating_ip.address
+            )
+    if not is_active_host:
+        # The cookie names no NAT rule, because only the active host counts packets in a rule's statistics.
+        yield _OUT_TO_ACTIVE_HOST(cookie(router.owner), router=router.router)
+        return
+    yield from _forward_reply_flows(router)
+    if router.pool is None:
+        yield _OUT_EXISTING(cookie(router.owner, SOURCE_RULE), router=router.router, zone=router.zone)
+    else:
+        yield from _source_nat(router, router.pool)
+        yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=router.router)
+
+
+def _after_outbound_flows(router: SwitchNat) -> Iterator[Flow]:
+    """Yield the flows that send a translated packet to the next hop, or back to an outside address."""
+    # Omit the NAT rule's number from the cookie, so that the rule's statistics count each packet once.
+    flow_cookie = cookie(router.owner)
+    yield _OUT_FAILED(flow_cookie, router=router.router)
+    for address, length in router.prefixes:
+        match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
+        other_host_mac = _translating_host_mac(router, address, length)
+        if other_host_mac:
+            relay = [*_address_to_host(router, other_host_mac), clear_in_port()]
+            yield flow(NAT_OUT_DONE, TO_OUTER, match, relay, CT_TO, cookie=flow_cookie)
+        else:
+            yield flow(NAT_OUT_DONE, TO_OUTER, match, [load(ROUTER, router.outer)], ROUTE, cookie=flow_cookie)
+    for hop in router.hops:
+        needs_mac_lookup = hop.asked
+        next_table = NEXT_HOP if needs_mac_lookup else CT_TO
+        yield _TO_NEXT_HOP[next_table](
+            flow_cookie, network=router.tag, mac=hop.mac, onward=hop.onward, gateway=router.gateway
+        )
+
+
+def _address_to_host(router: SwitchNat, host_mac: int) -> list[Action]:
+    """Return the actions that address a frame from the gateway to another host."""
+    return [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, host_mac)]
+
+
+def _outer_route_flows(router: SwitchNat) -> Iterator[Flow]:
+    """Yield the flows that route the packets for a router's outside addresses to NAT."""
+    flow_cookie = cookie(router.owner, SOURCE_RULE)
     for address, length in router.prefixes:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
         is_gateway_address = length == 32 and address not in router.single
         priority = SHARED_WITH_GATEWAY if is_gateway_address else OUTER
-        mac = _translating_host_mac(router, address, length)
-        # If a different host performs NAT for the destination address, relay the packet to that host.
-        if mac and router.hops:
-            to_uplink = load(OUT_PORT, router.hops[0].ofport), clear_in_port()
-            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *to_uplink]
-            yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
+        other_host_mac = _translating_host_mac(router, address, length)
+        if other_host_mac and router.hops:
+            uplink = router.hops[0].ofport
+            relay = [*_address_to_host(router, other_host_mac), load(OUT_PORT, uplink), clear_in_port()]
+            yield flow(ROUTE, priority, match, relay, CT_TO, cookie=flow_cookie)
         else:
-            yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
+            yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=flow_cookie)
+
+
+def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
+    """Yield the flows that translate the destination of a router's inbound packets."""
     # Drop packets that arrive from the outside network but claim an inside source address.
     # Hairpin NAT packets are not dropped, because they already have an outside source address here.
     for address, length in router.inside:
-        match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
+        match: Match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
-    floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
+    templates = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, available_helpers(router))
     for floating_ip in router.floating:
-        rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
+        rule_cookie = cookie(router.owner, FLOATING_RULE + floating_ip.number)
         yield from _fill_templates(
-            floating, rule, router, before=floating_ip.address, after=floating_ip.inner
+            templates, rule_cookie, router, before=floating_ip.address, after=floating_ip.inner
         )
     # Drop packets to an unassigned floating IP, so that they cannot reach the VM that last had the IP.
     for address, number in router.unassigned:
@@ -289,8 +312,9 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
     for forward in router.forwards:
         yield from port_forward_flows(router, forward)
-    yield _IN_KNOWN(mark, router=router.router, zone=router.zone)
-    yield _IN_FAILED(mark, router=router.router)
+    flow_cookie = cookie(router.owner, SOURCE_RULE)
+    yield _IN_EXISTING(flow_cookie, router=router.router, zone=router.zone)
+    yield _IN_FAILED(flow_cookie, router=router.router)
 
 
 def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
@@ -299,26 +323,27 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
     The flows give the server's packets the outside address and port that the client expects. If several rules
     forward to the same target, the first rule is used.
     """
-    seen = set[tuple[int, int, int, int]]()
+    seen_servers = set[tuple[int, tuple[int, int]]]()
     for forward in router.forwards:
-        source, _ = PORT_FIELDS[forward.protocol]
-        for (value, mask), (address, port) in product(forward.ports, forward.targets):
+        source_port_field, _ = PORT_FIELDS[forward.protocol]
+        if forward.protocol != f.PROTO_TCP:
+            continue
+        for (outer_port, outer_mask), (server_ip, server_port) in product(forward.ports, forward.targets):
             # A target with port 0 listens on the same ports as the outside address.
-            inner = (port, 0xFFFF) if port else (value, mask)
-            key = forward.protocol, address, *inner
-            if forward.protocol != f.PROTO_TCP or key in seen:
+            server_ports = (server_port, _ONE_PORT) if server_port else (outer_port, outer_mask)
+            if (server_ip, server_ports) in seen_servers:
                 continue
-            seen.add(key)
+            seen_servers.add((server_ip, server_ports))
             match: Match = {
                 ROUTER: router.router,
                 **IPV4,
-                f.IPV4_SRC: address,
+                f.IPV4_SRC: server_ip,
                 f.IP_PROTO: forward.protocol,
-                source: inner,
+                source_port_field: server_ports,
                 f.TCP_FLAGS: WITHOUT_SYN,
             }
-            outside_port = value if port and mask == 0xFFFF else None
-            translation = nat("src", 4, forward.address, outside_port)
+            maps_one_port = server_port != 0 and outer_mask == _ONE_PORT
+            translation = nat("src", 4, forward.address, outer_port if maps_one_port else None)
             template = Template(NAT_OUT, REPLIES, match, translate(translation, NAT_OUT_DONE))
             yield template(cookie(router.owner, FORWARD_RULE + forward.number), zone=router.zone)
 
@@ -344,7 +369,7 @@ def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Ite
 
     The flows also learn a next hop's MAC address from its ARP requests.
     """
-    mark = cookie(router.owner, SOURCE_RULE)
+    flow_cookie = cookie(router.owner, SOURCE_RULE)
     floating = {floating_ip.address: floating_ip for floating_ip in router.floating}
     # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
     unassigned = dict(router.unassigned)
@@ -352,11 +377,11 @@ def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Ite
         if _translating_host_mac(router, address):
             continue
         if address not in floating and address not in unassigned:
-            yield ANSWER_PING[4](mark, router=router.outer, address=address)
-        yield ANSWER_ARP(mark, network=router.tag, gateway=address, gateway_mac=router.gateway)
+            yield ANSWER_PING[4](flow_cookie, router=router.outer, address=address)
+        yield ANSWER_ARP(flow_cookie, network=router.tag, gateway=address, gateway_mac=router.gateway)
         for hop in next_hops:
             if hop.tag == router.tag and hop.version == 4:
-                yield nat_address_learning_flow(hop, ANSWER_NEXT_HOP_ARP, address, mark)
+                yield nat_address_learning_flow(hop, ANSWER_NEXT_HOP_ARP, address, flow_cookie)
 
 
 @dataclass(frozen=True)
@@ -385,9 +410,9 @@ class Nat:
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield all NAT flows as one cached unit, which ignores the endpoints on inside networks."""
         if switch.nats:
-            outer = {nat.outer for nat in switch.nats}
+            outer_routers = {nat_router.outer for nat_router in switch.nats}
             routers = tuple(
-                router if router.number in outer else replace(router, neighbours=())
+                router if router.number in outer_routers else replace(router, neighbours=())
                 for router in switch.routers
             )
             reduced = Switch(
@@ -416,6 +441,8 @@ class Nat:
                 yield from _lookup_flows(router, hop)
             yield from _outer_address_flows(router, switch.next_hops)
             yield from _outbound_flows(router)
+            yield from _after_outbound_flows(router)
+            yield from _outer_route_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
             yield from oversized_flows(router, routing[router.router])

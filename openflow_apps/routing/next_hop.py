@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from vswitchctl.model.flow import Flow
@@ -47,6 +48,7 @@ REACHABLE = 2
 
 
 KNOWN = 100
+"""The priority of all flows in the tables next_hop and next_hop_known."""
 
 # The priorities of the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 # In table gateway, they override the gateway's normal flows.
@@ -59,21 +61,26 @@ LEARN_FROM_OTHER = 120
 # The number of 32-bit registers that an address of each IP version needs.
 _WORDS = {4: 1, 6: 4}
 
-_NEXT_HOP = {
-    version: Template(
-        NEXT_HOP,
-        KNOWN,
-        {NETWORK: Var("network"), f.ETH_SRC: Var("gateway_mac"), f.ETH_DST: Var("mac")},
-        [
-            *(load(word, Var(word.name)) for word in (*GATEWAY_WORDS[:count], *NEXT_HOP_WORDS[:count])),
-            resubmit(NEXT_HOP_LEARNED),
-        ],
-        goto=NEXT_HOP_KNOWN,
+
+def _lookup_template(word_count: int) -> Template:
+    """Return the template that looks up a next hop's placeholder address "mac" in the neighbour cache.
+
+    The flow first saves the IP addresses of the gateway and the next hop in registers, from which
+    `resolve_next_hop` builds a request.
+    """
+    words = (*GATEWAY_WORDS[:word_count], *NEXT_HOP_WORDS[:word_count])
+    save_addresses = [load(word, Var(word.name)) for word in words]
+    match: Match = {NETWORK: Var("network"), f.ETH_SRC: Var("gateway_mac"), f.ETH_DST: Var("mac")}
+    return Template(
+        NEXT_HOP, KNOWN, match, [*save_addresses, resubmit(NEXT_HOP_LEARNED)], goto=NEXT_HOP_KNOWN
     )
-    for version, count in _WORDS.items()
-}
+
+
+_LOOKUP = {version: _lookup_template(word_count) for version, word_count in _WORDS.items()}
 _REQUEST_MAC = tenant_punt(Opcode.NEXT_HOP, NEXT_HOP_KNOWN)
-_KNOWN = [
+# After the lookup, the register NEXT_HOP_MAC holds the state of the cache entry. A stale entry is used and
+# refreshed. Without an entry, the daemon sends a request, and the packet goes no further.
+_AFTER_LOOKUP = [
     Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: REACHABLE}, goto=NEXT),
     Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: STALE}, _REQUEST_MAC, goto=NEXT),
     Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, _REQUEST_MAC),
@@ -124,15 +131,20 @@ _ADVERTISEMENT: Match = {
 }
 
 
-def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
+class _LearningTemplates(NamedTuple):
+    learn_and_drop: Template
+    learn_and_forward: Template
+
+
+def _learning_templates(match: Match, mac: f.Field) -> _LearningTemplates:
     """Return two flow templates that learn a next hop's MAC address from ARP or ND packets.
 
     After learning, packets to the gateway are dropped and all other packets are forwarded.
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
-    return (
-        Template(GATEWAY, LEARN_FROM_REPLY, to_gateway, _learn_next_hop(mac)),
-        Template(GATEWAY, LEARN_FROM_OTHER, match, _learn_next_hop(mac), goto=L2_LEARNING),
+    return _LearningTemplates(
+        learn_and_drop=Template(GATEWAY, LEARN_FROM_REPLY, to_gateway, _learn_next_hop(mac)),
+        learn_and_forward=Template(GATEWAY, LEARN_FROM_OTHER, match, _learn_next_hop(mac), goto=L2_LEARNING),
     )
 
 
@@ -140,7 +152,7 @@ _LEARNING_TEMPLATES = {
     4: _learning_templates(_ARP, f.ARP_SHA),
     6: _learning_templates(_ADVERTISEMENT, f.ND_TLL),
 }
-_NO_TARGET = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 0})
+_DROP_WITHOUT_MAC_OPTION = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 0})
 
 
 def learning_flows(hop: NextHop, reply_template: Template) -> Iterator[Flow]:
@@ -148,22 +160,22 @@ def learning_flows(hop: NextHop, reply_template: Template) -> Iterator[Flow]:
 
     `reply_template` builds the flow that replies to the next hop's ARP requests.
     """
-    mark = cookie(hop.owner)
+    flow_cookie = cookie(hop.owner)
     variables = _template_variables(hop)
-    address, gateway_mac = hop.gateway
-    _, learn_and_forward = _LEARNING_TEMPLATES[hop.version]
+    gateway_ip, gateway_mac = hop.gateway
     yield reply_flow(hop)
-    yield learn_and_forward(mark, **variables)
+    yield _LEARNING_TEMPLATES[hop.version].learn_and_forward(flow_cookie, **variables)
     if hop.version == 6:
-        yield _NO_TARGET(mark, port=hop.ofport, network=hop.tag, address=hop.address)
+        # An advertisement may omit the MAC address. Learning from it would store an address of zeros.
+        yield _DROP_WITHOUT_MAC_OPTION(flow_cookie, port=hop.ofport, network=hop.tag, address=hop.address)
     else:
-        yield reply_template(mark, **variables, gateway_mac=gateway_mac, gateway=address)
+        yield reply_template(flow_cookie, **variables, gateway_mac=gateway_mac, gateway=gateway_ip)
 
 
 def nat_address_learning_flow(hop: NextHop, reply_template: Template, address: int, mark: int) -> Flow:
     """Return the flow that replies to a next hop's ARP requests for the NAT address `address`.
 
-    The flow also learns the next hop's MAC address from the request.
+    The flow also learns the next hop's MAC address from the request. `mark` is the flow's cookie.
     """
     _, gateway_mac = hop.gateway
     return reply_template(mark, **_template_variables(hop), gateway_mac=gateway_mac, gateway=address)
@@ -171,7 +183,7 @@ def nat_address_learning_flow(hop: NextHop, reply_template: Template, address: i
 
 def reply_flow(hop: NextHop) -> Flow:
     """Return the flow that learns a next hop's MAC address from its ARP or ND replies."""
-    learn_from_reply, _ = _LEARNING_TEMPLATES[hop.version]
+    learn_from_reply = _LEARNING_TEMPLATES[hop.version].learn_and_drop
     _, gateway_mac = hop.gateway
     return learn_from_reply(cookie(hop.owner), **_template_variables(hop), gateway_mac=gateway_mac)
 
@@ -223,7 +235,7 @@ def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     version = version_of(packet.data)
     if version is None:
         return
-    gateway_mac = packet.data[6:12]  # The router has already set the source MAC address.
+    gateway_mac = packet.data[6:12]  # This is the Ethernet source, which the router has already set.
     gateway = _read_address(packet, GATEWAY_WORDS, version)
     target = _read_address(packet, NEXT_HOP_WORDS, version)
     registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.register(OUT_PORT)}
@@ -247,16 +259,16 @@ class NextHops:
         """Yield the flows for the next hops of one bridge."""
         if not switch.next_hops:
             return
-        for template in _KNOWN:
+        for template in _AFTER_LOOKUP:
             yield template(cookie(switch.owner))
         for hop in switch.next_hops:
-            address, mac = hop.gateway
-            yield _NEXT_HOP[hop.version](
+            gateway_ip, gateway_mac = hop.gateway
+            yield _LOOKUP[hop.version](
                 cookie(hop.owner),
                 network=hop.tag,
-                gateway_mac=mac,
+                gateway_mac=gateway_mac,
                 mac=hop.mac,
-                **address_words(GATEWAY_WORDS, hop.version, address),
+                **address_words(GATEWAY_WORDS, hop.version, gateway_ip),
                 **address_words(NEXT_HOP_WORDS, hop.version, hop.address),
             )
 

@@ -58,6 +58,8 @@ from vswitchctl.model.views.traffic import HostTraffic, ObservedTraffic, Reachab
 
 NAME: Final = "web"
 
+TIME: Final = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
+
 RULE: Final[dict[str, Any]] = {
     "direction": "in",
     "action": "allow",
@@ -131,7 +133,7 @@ REPLY_TUPLE: Final = connections.EndsView(
 )
 
 EVENT: Final = EventView(
-    number=7, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), kind=EventKind.DRIFT_FOUND, topology=NAME,
+    number=7, time=TIME, kind=EventKind.DRIFT_FOUND, topology=NAME,
     entity="nodes/br-web",
     message="nodes/br-web no longer matches the topology: 1 flow of bridge br-web is missing",
     fields={"bridge": "br-web"},
@@ -141,7 +143,7 @@ TOKEN: Final[dict[str, Any]] = {
     "id": "3f0c9a7d21be",
     "name": "grafana",
     "role": Role.VIEWER,
-    "created": datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC),
+    "created": TIME,
 }
 
 MAC: Final = "02:f7:6b:a0:cd:0e"
@@ -154,6 +156,7 @@ FILE: Final = TopologyFileView(
     topology="web", generation=6, file="web.yaml", text="name: web\n", original=True
 )
 
+# Each entry is the example of the schema that has the name of its class.
 _MODELS: Final[tuple[BaseModel, ...]] = (
     VIEW,
     topology_views.TopologyDetail(
@@ -168,7 +171,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
             MapNode(topology=NAME, name="br-web", kind="bridge", host="hv1", status=Status.IN_SYNC),
             MapNode(
                 topology=NAME, name="web1", kind="namespace", host="hv1", tenant="red", networks=("red-web",),
-                addresses=("10.1.0.11",), macs=("02:f7:6b:a0:cd:0e",), acls=("web",),
+                addresses=("10.1.0.11",), macs=(MAC,), acls=("web",),
                 interfaces=("web1:eth0",), status=Status.IN_SYNC, source="web.yaml:7",
             ),
         ),
@@ -207,7 +210,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         acls=(entities.AclCostView(acl="web", rules=(2,), flows=2),)
     ),
     entities.GenerationView(
-        topology=NAME, generation=7, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), kind="policy",
+        topology=NAME, generation=7, time=TIME, kind="policy",
         summary="ACL web changed (1 rule)", host="hv1", current=True,
     ),
     entities.NetworkView(
@@ -339,7 +342,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         packets=12, bytes=888, source="web.yaml:19",
     ),
     AclLogLine(
-        number=1, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), topology=NAME, acl="web", rule=2,
+        number=1, time=TIME, topology=NAME, acl="web", rule=2,
         verdict="reject", direction="in", interface="web1:eth0", bridge="br-web",
         packet="tcp 10.1.0.21:40000 > 10.1.0.11:25",
     ),
@@ -381,7 +384,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     vms.EvacuationProgress(guest="db", to="hv2", phase="copying", total=100663296, remaining=20971520),
     vms.MigrationProgress(phase="copying", total=100663296, remaining=20971520, downtime_ms=300, seconds=2.5),
     MigrationView(
-        began=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), id="5b7d4c21", topology=NAME, entity="nodes/db1",
+        began=TIME, id="5b7d4c21", topology=NAME, entity="nodes/db1",
         domain="db1", from_host="hv1", to_host="hv2", outcome=Outcome.FINISHED, connections=12,
         steps=(
             StepView(phase=Step.PORT_MADE.phase, step=Step.PORT_MADE, at_ms=310, clock="hv2"),
@@ -487,12 +490,24 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     ),
 )  # fmt: skip
 
+_DOCUMENT_PARTS: Final[dict[type[BaseModel], BaseModel]] = {
+    Rule: DOCUMENT.acls["web"][0],
+    Group: DOCUMENT.groups["clients"],
+    Network: DOCUMENT.networks["red-web"],
+    Qos: DOCUMENT.qos["gold"],
+    Router: DOCUMENT.routers["red"],
+}
+"""The parts of the example topology that have a schema of their own."""
+
+
+def _as_json(model: BaseModel) -> dict[str, Any]:
+    return model.model_dump(mode="json", exclude_defaults=True)
+
+
 EXAMPLES: Final[dict[str, Any]] = {
-    **{type(model).__name__: model.model_dump(mode="json", exclude_defaults=True) for model in _MODELS},
-    "TopologyDocument": topology_views.TopologyDocument(topology=DOCUMENT, sources=SOURCES).model_dump(
-        mode="json", exclude_defaults=True
-    ),
-    "Topology": DOCUMENT.model_dump(mode="json", exclude_defaults=True),
+    **{type(model).__name__: _as_json(model) for model in _MODELS},
+    "TopologyDocument": _as_json(topology_views.TopologyDocument(topology=DOCUMENT, sources=SOURCES)),
+    "Topology": _as_json(DOCUMENT),
     "NodeDocument": {
         "node": {
             "kind": "namespace",
@@ -502,15 +517,6 @@ EXAMPLES: Final[dict[str, Any]] = {
         "links": [{"ends": ["web2:eth0", "br-web"]}],
     },
     "Draft": entities.Draft(topology=TOPOLOGY, sources=SOURCES).model_dump(mode="json"),
-    **{
-        cls.__name__: value.model_dump(mode="json", exclude_defaults=True)
-        for cls, value in (
-            (Rule, DOCUMENT.acls["web"][0]),
-            (Group, DOCUMENT.groups["clients"]),
-            (Network, DOCUMENT.networks["red-web"]),
-            (Qos, DOCUMENT.qos["gold"]),
-            (Router, DOCUMENT.routers["red"]),
-        )
-    },
+    **{schema.__name__: _as_json(part) for schema, part in _DOCUMENT_PARTS.items()},
 }
 """An example for each OpenAPI schema, by schema name. Fields with default values are omitted."""

@@ -119,12 +119,7 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
             "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
         }
     for path, method, operation in _operations(document):
-        default = operation["responses"]["default"]["content"]
-        default[MEDIA_TYPE] = default.pop("application/json")
-        for status in _error_statuses(path, method, operation):
-            operation["responses"].setdefault(
-                str(status), {"$ref": f"#/components/responses/{_response_name(status)}"}
-            )
+        _add_error_replies(path, method, operation)
         _drop_json_from_stream(operation)
         if method != "get" and not path.endswith(READ_ONLY_POST_SUFFIXES):
             operation.setdefault("parameters", []).append(IDEMPOTENCY_KEY_PARAMETER)
@@ -134,6 +129,20 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
         example = EXAMPLES.get(_model_name(name))
         if example is not None:
             schema["examples"] = [example]
+
+
+def _add_error_replies(path: str, method: str, operation: dict[str, Any]) -> None:
+    # FastAPI documents the default reply as plain JSON, but errors have the media type of problem documents.
+    default_content = operation["responses"]["default"]["content"]
+    default_content[MEDIA_TYPE] = default_content.pop("application/json")
+    for status in _error_statuses(path, method, operation):
+        _refer_to_error_reply(operation, status)
+
+
+def _refer_to_error_reply(operation: dict[str, Any], status: int) -> None:
+    """Refer to the shared description of an error status, unless the operation has its own."""
+    reference = {"$ref": f"#/components/responses/{_response_name(status)}"}
+    operation["responses"].setdefault(str(status), reference)
 
 
 def _describe_access(document: dict[str, Any], calls: Calls) -> None:
@@ -153,15 +162,16 @@ def _describe_access(document: dict[str, Any], calls: Calls) -> None:
     problem = {"content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}}}
     for call in calls:
         operation = document["paths"].get(call.path, {}).get(call.method.lower())
-        if operation is not None:
-            operation["security"] = [{SCHEME: [call.role.value]}]
-            operation["x-tenants"] = call.access.tenants
-            if call.role is Role.VIEWER and call.path.startswith(PREFIX):
-                operation.setdefault("parameters", []).append(HOST_PARAMETER)
-                missing = {"$ref": f"#/components/responses/{_response_name(HTTPStatus.NOT_FOUND)}"}
-                operation["responses"].setdefault(str(HTTPStatus.NOT_FOUND.value), missing)
-            for status, description in REFUSALS.items():
-                operation["responses"].setdefault(status, {"description": description, **problem})
+        if operation is None:
+            continue
+        operation["security"] = [{SCHEME: [call.role.value]}]
+        operation["x-tenants"] = call.access.tenants
+        # A read can be forwarded with `?host=`, which may name an unknown host.
+        if call.role is Role.VIEWER and call.path.startswith(PREFIX):
+            operation.setdefault("parameters", []).append(HOST_PARAMETER)
+            _refer_to_error_reply(operation, HTTPStatus.NOT_FOUND.value)
+        for status, description in REFUSALS.items():
+            operation["responses"].setdefault(status, {"description": description, **problem})
 
 
 def _operations(document: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
@@ -171,6 +181,7 @@ def _operations(document: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, 
 
 
 def _response_name(status: int) -> str:
+    """Return the name of a status in the shared replies, such as 'NotFound' for 404."""
     return HTTPStatus(status).phrase.title().replace(" ", "").replace("-", "")
 
 
@@ -178,7 +189,8 @@ def _error_statuses(path: str, method: str, operation: dict[str, Any]) -> Iterat
     """Yield the HTTP error statuses that an API operation can return."""
     parameters = {parameter["name"] for parameter in operation.get("parameters", ())}
     yield from (400, 422, 500, 503)
-    if "{" in path or "topology" in parameters or path.endswith(READ_ONLY_POST_SUFFIXES):
+    names_an_object = "{" in path or "topology" in parameters
+    if names_an_object or path.endswith(READ_ONLY_POST_SUFFIXES):
         yield 404
     if method != "get":
         yield from (409, 413)
@@ -194,8 +206,8 @@ def _drop_json_from_stream(operation: dict[str, Any]) -> None:
     FastAPI wrongly documents these routes as returning JSON too.
     """
     content = operation["responses"].get("200", {}).get("content", {})
-    lines = content.get(NDJSON, {}).get("schema")
-    if lines is not None and content.get("application/json", {}).get("schema") == lines:
+    line_schema = content.get(NDJSON, {}).get("schema")
+    if line_schema is not None and content.get("application/json", {}).get("schema") == line_schema:
         del content["application/json"]
 
 
@@ -218,6 +230,7 @@ def _model_name(schema_name: str) -> str:
 
 
 def _find_example(schema: dict[str, Any], examples: Mapping[str, Any]) -> Any:
+    """Return the example for a reference to a model or for an array of models, or else None."""
     if "$ref" in schema:
         schema_name = schema["$ref"].rpartition("/")[2]
         return examples.get(_model_name(schema_name))

@@ -36,6 +36,7 @@ therefore never forward this header, or the client could skip validation.
 """
 
 PeerPlan = list[PlanView] | VswitchctlError
+"""The reply of one host: a list that holds its plan, or its error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,11 @@ class PlanRequest:
 
 
 class PeerPlans:
-    """Requests the plans of other hosts. The constructor starts the requests."""
+    """Requests the plans of other hosts. The constructor starts the requests.
+
+    If possible, a host gets only the `change`. The other hosts get `body`, which is the whole document, and
+    so does a host that cannot use the change.
+    """
 
     def __init__(
         self, request: Request, hosts: Collection[str], body: BaseModel | None, change: PlanRequest | None
@@ -66,11 +71,11 @@ class PeerPlans:
         refusing_hosts = set[str]()
         replies = _collect(self._change_replies)
         same_database = self._hosts_with_same_database(replies)
-        for host, plan in replies.items():
-            if isinstance(plan, RetryableError):
-                plans[host] = plan
-            elif isinstance(plan, list) and host in same_database:
-                plans[host] = [self._with_sources(plan[0])]
+        for host, reply in replies.items():
+            if isinstance(reply, RetryableError):
+                plans[host] = reply
+            elif isinstance(reply, list) and host in same_database:
+                plans[host] = [self._with_sources(reply[0])]
             else:
                 # The host has a different topology version or database, or has rejected the change.
                 # Send the whole document, so that the host's error messages can include line numbers.
@@ -86,13 +91,19 @@ class PeerPlans:
             return set()
         databases = {host: plan[0].database for host, plan in replies.items() if isinstance(plan, list)}
         databases[local_name] = hosts[local_name].database
-        clusters = group_hosts_by_cluster(
-            {host: (database, hosts[host].address) for host, database in databases.items() if host in hosts}
-        )
-        own_cluster = next((members for members in clusters.values() if local_name in members), ())
-        return {*own_cluster, *(host for host in databases if databases[host] == databases[local_name])}
+        with_equal_database = {
+            host for host, database in databases.items() if database == databases[local_name]
+        }
+        database_and_address = {
+            host: (database, hosts[host].address) for host, database in databases.items() if host in hosts
+        }
+        for members in group_hosts_by_cluster(database_and_address).values():
+            if local_name in members:
+                return with_equal_database.union(members)
+        return with_equal_database
 
     def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
+        """Send the change to the hosts whose release understands it, and return their pending replies."""
         capable_hosts = {
             name
             for name, host in self._peers.registered().items()
@@ -104,6 +115,7 @@ class PeerPlans:
         body = encode_proposal(proposal, with_sources=change.flows)
         if body is None:
             return {}
+        # If the request omits the 'file:line' locations, keep them for `_with_sources`.
         self._sources = {} if change.flows else proposal.candidate.sources
         query = ("flows", str(change.flows).lower()), ("impact", str(change.impact).lower())
         headers = {**JSON_HEADERS, CHANGE_HEADER: "1"}

@@ -51,8 +51,10 @@ class RouteInputs:
         name = str(place[-1])
         if DRY_RUN.fullmatch(name):
             return _dry_run_remedy(route)
-        is_parameter = place[0] == "query"
-        known = sorted(self.parameters if is_parameter else _fields_at(self.body, place[1:-1]))
+        request_part = place[0]
+        parents = place[1:-1]
+        is_parameter = request_part == "query"
+        known = sorted(self.parameters if is_parameter else _fields_at(self.body, parents))
         is_top_level_field = not is_parameter and len(place) == 2
         if is_top_level_field and name in self.parameters:
             return f"send '{name}' as a query parameter"
@@ -107,21 +109,31 @@ def _ignored_fields(data: object, annotation: Any, place: Place) -> Iterator[Pla
     """Yield the places of the fields that pydantic would drop from `data` without an error."""
     origin = get_origin(annotation)
     if origin in (tuple, list):
-        for index, item in enumerate(data if isinstance(data, list) else ()):
-            yield from _ignored_fields(item, get_args(annotation)[0], (*place, index))
+        if isinstance(data, list):
+            for index, item in enumerate(data):
+                item_type = get_args(annotation)[0]
+                yield from _ignored_fields(item, item_type, (*place, index))
     elif origin in (dict, Mapping):
-        for name, value in data.items() if isinstance(data, dict) else ():
-            yield from _ignored_fields(value, get_args(annotation)[1], (*place, name))
-    elif origin is not None:
+        if isinstance(data, dict):
+            for name, value in data.items():
+                value_type = get_args(annotation)[1]
+                yield from _ignored_fields(value, value_type, (*place, name))
+    elif origin is not None:  # The type wraps others, as a union does.
         for alternative in get_args(annotation):
             yield from _ignored_fields(data, alternative, place)
-    elif _is_model(annotation) and annotation.model_config.get("extra") != "forbid":
-        types = _field_types(annotation)
-        for name, value in data.items() if isinstance(data, dict) else ():
-            if name in types:
-                yield from _ignored_fields(value, types[name], (*place, name))
-            else:
-                yield *place, name
+    elif _is_model(annotation) and isinstance(data, dict):
+        yield from _ignored_model_fields(data, annotation, place)
+
+
+def _ignored_model_fields(data: dict[str, Any], model: type[BaseModel], place: Place) -> Iterator[Place]:
+    if model.model_config.get("extra") == "forbid":
+        return  # Pydantic itself reports the unknown fields of such a model.
+    types = _field_types(model)
+    for name, value in data.items():
+        if name in types:
+            yield from _ignored_fields(value, types[name], (*place, name))
+        else:
+            yield (*place, name)
 
 
 def _models_in(annotation: Any) -> list[type[BaseModel]]:
@@ -136,11 +148,14 @@ def _fields_at(annotation: Any, place: Place) -> set[str]:
     A step of `place` that names a field descends into it, and a step that names a kind of node selects that
     model. Other steps, such as list positions and the keys of mappings, are skipped.
     """
-    models = [_field_types(model) for model in _models_in(annotation)]
+    models = _models_in(annotation)
     for step in map(str, place):
-        inner: list[dict[str, Any]] = []
-        for types in models:
-            inner += [_field_types(model) for model in _models_in(types.get(step))]
-        of_kind = [types for types in models if step in get_args(types.get("kind"))]
-        models = inner or of_kind or models
-    return {name for types in models for name in types}
+        models_of_field: list[type[BaseModel]] = []
+        models_of_kind: list[type[BaseModel]] = []
+        for model in models:
+            types = _field_types(model)
+            models_of_field += _models_in(types.get(step))
+            if step in get_args(types.get("kind")):
+                models_of_kind.append(model)
+        models = models_of_field or models_of_kind or models
+    return {name for model in models for name in _field_types(model)}

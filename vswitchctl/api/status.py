@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator, Mapping, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
@@ -77,7 +77,9 @@ def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = No
     endpoints = Endpoints(scope.intent)
     hosts = {host.name, *scope.peers, *scope.named_hosts}
     subject = None if name is None else Subject(name, scope.intent, hosts, endpoints)
-    topologies = scope.intent if subject is None else {key: intent[key] for key in subject.topologies}
+    topologies = scope.intent
+    if subject is not None:
+        topologies = {topology: intent[topology] for topology in subject.topologies}
     view, health = _status(host, peers, scope, topologies)
     update = {
         "audited": audited_in_site(topologies),
@@ -89,8 +91,10 @@ def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = No
 
 
 def _describe_unconfirmed(host: Host, topologies: Collection[str]) -> Iterator[str]:
+    if not topologies:
+        return
     with suppress(Unreachable):  # The diagnostic checks report an unreachable database.
-        for change in host.store.unconfirmed() if topologies else ():
+        for change in host.store.unconfirmed():
             if change.topology in topologies:
                 yield (
                     f"generation {change.generation} of topology {change.topology} is rolled back at "
@@ -113,7 +117,8 @@ def find_watched_problems(
         stored_hosts = peers.registered()
         intent = _topologies_on(host.name, own_store.read())
     named_hosts = _hosts_of(intent)
-    # One host also looks at the other topologies, because a topology may have no running host at all.
+    # Each host watches only its own topologies, which misses a topology whose hosts are all down. The first
+    # host by name therefore also checks the hosts of all other topologies.
     is_first_host = host.name == min(stored_hosts, default="")
     if own_store is not host.store and own_store.connected and is_first_host:
         with suppress(Unreachable):
@@ -153,28 +158,42 @@ def _status(
     )
     part_replies = _query_peers(peers, scope.peers, "/topologies:parts")
     health = [*host.health.views(), *_health_of_others(health_replies, scope)]
-    health += map(missing_host, sorted(scope.named_hosts - scope.stored_hosts.keys() - {host.name}))
+    never_connected = scope.named_hosts - scope.stored_hosts.keys() - {host.name}
+    health += map(missing_host, sorted(never_connected))
 
     # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
-    stopped = {
+    covered_hosts = {host.name, *scope.peers}
+    findings = _diagnose(host, peers, scope, covered_hosts - _stopped_hosts(health))
+
+    # A part is the state of one topology on one host.
+    parts = [*host.inventory.parts(), *parse_successful_replies(part_replies, PartView)] if intent else []
+    parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
+    silent_topologies = _silent_topologies(scope, parts, host.name)
+    if scope.is_background:
+        parts = [part for part in parts if part.host == host.name]
+    status = site_status(health, topologies, parts, findings, silent_topologies)
+    in_maintenance = host.maintenance.hosts() & covered_hosts
+    return excuse_absences(status, in_maintenance, intent), health
+
+
+def _stopped_hosts(health: Iterable[HealthView]) -> set[str]:
+    """Return the hosts that are down, or whose Open vSwitch is down."""
+    return {
         view.host
         for view in health
         if (view.kind == "host" or view.is_about_open_vswitch) and view.health is Health.DOWN
     }
-    findings = _diagnose(host, peers, scope, {host.name, *scope.peers} - stopped)
-    parts = [*host.inventory.parts(), *parse_successful_replies(part_replies, PartView)] if intent else []
-    parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
-    # A topology is silent if one of its other hosts has not reported its state.
+
+
+def _silent_topologies(scope: _Scope, parts: Iterable[PartView], local_host: str) -> set[str]:
+    """Return the topologies for which one of the other hosts has not reported its part."""
     reported = {(part.topology, part.host) for part in parts}
-    silent_topologies = {
-        name
-        for name, stored in intent.items()
-        if any((name, peer) not in reported for peer in (stored.hosts & scope.named_hosts) - {host.name})
-    }
-    if scope.is_background:
-        parts = [part for part in parts if part.host == host.name]
-    status = site_status(health, topologies, parts, findings, silent_topologies)
-    return excuse_absences(status, host.maintenance.hosts() & {host.name, *scope.peers}, intent), health
+    silent = set()
+    for name, stored in scope.intent.items():
+        other_hosts = (stored.hosts & scope.named_hosts) - {local_host}
+        if any((name, peer) not in reported for peer in other_hosts):
+            silent.add(name)
+    return silent
 
 
 def _health_of_others(replies: Mapping[str, Future[Reply]], scope: _Scope) -> Iterator[HealthView]:
@@ -193,9 +212,9 @@ def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[
     stored_hosts = scope.stored_hosts
     peer_names = hosts - {host.name}
     asked_at = time.time()
-    doctor_replies = _query_peers(
-        peers, set() if scope.is_background else peer_names, "/doctor", DOCTOR_TIMEOUT
-    )
+    # In a background check, each peer runs its own checks.
+    doctor_peers = set[str]() if scope.is_background else peer_names
+    doctor_replies = _query_peers(peers, doctor_peers, "/doctor", DOCTOR_TIMEOUT)
     host_replies = _query_peers(peers, peer_names, "/hosts")
     findings: list[FindingView] = []
     if host.name in hosts:

@@ -102,7 +102,7 @@ ENTITY_FILTERS = {
 }
 """The query filters in which a tenant may name only its own objects, such as `?network=web`.
 
-Each filter maps to (label for error messages, object types to search).
+Each filter maps to the noun for error messages, and to the sections of the topology to search.
 """
 
 V = TypeVar("V", bound=View)
@@ -149,7 +149,7 @@ class TenantScope:
         return self._views(views, self._owned_by_topology())
 
     def _views(self, views: Iterable[V], ownership: Mapping[str, TenantPart]) -> tuple[V, ...]:
-        tenant_id = cache(self._tenant_id)
+        current_tenant_id = cache(self._tenant_id)
         visible_views = []
         for view in views:
             topology = getattr(view, "topology", "")
@@ -157,7 +157,7 @@ class TenantScope:
                 continue
             # Hide the records of a deleted tenant that had the same name.
             recorded_id = getattr(view, "tenant_id", "")
-            if not recorded_id or recorded_id == tenant_id(topology):
+            if not recorded_id or recorded_id == current_tenant_id(topology):
                 visible_views.append(_without_foreign_names(view, ownership[topology]))
         return tuple(visible_views)
 
@@ -170,7 +170,8 @@ class TenantScope:
         `reduce` must return the object without data about other tenants, or None to omit the object.
         """
         ownership = self._owned_by_topology()
-        results = (reduce(view, ownership[vars(view)["topology"]]) for view in self._views(views, ownership))
+        own_views = self._views(views, ownership)
+        results = (reduce(view, ownership[vars(view)["topology"]]) for view in own_views)
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
@@ -182,7 +183,7 @@ class TenantScope:
         filters = {"topology": topology, **given}
         for name, value in given.items():
             if isinstance(value, MacQuery | ConnectionQuery):
-                filters |= _conditions(value)
+                filters |= _filters_of(value)
                 arguments[name] = replace(value, tenant=str(self._tenant))
         self._check_filters(filters)
         return arguments
@@ -275,7 +276,7 @@ class TenantScope:
 
     def _check_query(self, query: FlowQuery) -> None:
         defaults = type(query)()
-        filters = _conditions(query)
+        filters = _filters_of(query)
         for name, value in filters.items():
             if value != getattr(defaults, name) and name not in ALLOWED_FLOW_FILTERS:
                 raise self._forbidden_error(
@@ -286,13 +287,14 @@ class TenantScope:
 
     def _check_filters(self, filters: Mapping[str, Any]) -> None:
         """Raise NotFound if a query filter names an object that the tenant does not own."""
-        if all(filters.get(name) is None for name in ("tenant", "topology", "bridge", *ENTITY_FILTERS)):
+        naming_filters = ("tenant", "topology", "bridge", *ENTITY_FILTERS)
+        if all(filters.get(name) is None for name in naming_filters):
             return
         ownership = self._owned_by_topology()
         if filters.get("tenant") not in (None, self._tenant.name, str(self._tenant)):
             raise NotFound(f"unknown tenant '{filters['tenant']}'")
         if filters.get("topology") is not None:
-            self._owned_in(filters["topology"])
+            self._owned_in(filters["topology"])  # This raises NotFound for a foreign topology.
         bridge = filters.get("bridge")
         if bridge is not None and not any(bridge in owned.bridges for owned in ownership.values()):
             raise NotFound(f"unknown bridge '{bridge}'")
@@ -307,12 +309,7 @@ class TenantScope:
         Raise Forbidden if the path of the packet would reveal objects of other tenants.
         """
         ownership = self._owned_by_topology()
-        for name in type(request).model_fields.keys() - ALLOWED_TRACE_FIELDS:
-            if getattr(request, name) != type(request).model_fields[name].get_default():
-                raise self._forbidden_error(
-                    f"a token that is restricted to tenant '{self._tenant}' cannot request a trace with "
-                    f"the field '{name}'"
-                )
+        self._check_trace_fields(request)
         if request.to is None:
             raise self._forbidden_error(
                 f"a token that is restricted to tenant '{self._tenant}' cannot request a trace without "
@@ -328,6 +325,16 @@ class TenantScope:
         if not all(self._may_see_path(path, ownership) for path in paths):
             raise self._foreign_path_error(paths, ownership)
         return redact(self._without_foreign_fault(view), _foreign_names(ownership))
+
+    def _check_trace_fields(self, request: TraceRequest) -> None:
+        """Raise Forbidden if the request sets a field that a tenant must leave at its default."""
+        model_fields = type(request).model_fields
+        for name in model_fields.keys() - ALLOWED_TRACE_FIELDS:
+            if getattr(request, name) != model_fields[name].get_default():
+                raise self._forbidden_error(
+                    f"a token that is restricted to tenant '{self._tenant}' cannot request a trace with "
+                    f"the field '{name}'"
+                )
 
     def _own_destination(self, ownership: dict[str, TenantPart], text: str) -> str:
         """Return the full name of the tenant's endpoint, or else `text` as a DNS name.
@@ -345,7 +352,10 @@ class TenantScope:
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
         """Hide the cause of a traced packet's loss, unless the tenant owns the faulty component."""
         for direction, path in (("forth", view.forth), ("back", view.back)):
-            if path is not None and path.fault is not None and not self.views([path.fault]):
+            if path is None or path.fault is None:
+                continue
+            owns_faulty_component = bool(self.views([path.fault]))
+            if not owns_faulty_component:
                 sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
                 hidden = path.model_copy(update={"sentence": sentence, "fault": HIDDEN_FAULT})
                 summary = view.sentence.replace(path.sentence, sentence)
@@ -358,12 +368,7 @@ class TenantScope:
         The message names none of these objects, except for ACLs that the tenant can already see on its own
         interfaces.
         """
-        shared_acls = {}
-        for name, owned in ownership.items():
-            for interface in owned.document.endpoints().values():
-                for acl in interface.acls:
-                    if Section.ACLS.id(acl) not in owned.entities:
-                        shared_acls[f"{name}/acls/{acl}"] = acl
+        shared_acls = _shared_acls(ownership)
         hit_acls: set[str] = set()
         for path in ways:
             hit_acls.update(shared_acls[hop.entity] for hop in path.hops if hop.entity in shared_acls)
@@ -387,6 +392,7 @@ class TenantScope:
         )
 
     def _may_see_path(self, way: Way, ownership: dict[str, TenantPart]) -> bool:
+        """Return whether a traced path has only the tenant's objects, bridges, links and uplinks."""
         entities = _qualified_entities(ownership)
         visible_ends: set[str] = set()
         for topology, owned in ownership.items():
@@ -403,6 +409,17 @@ class TenantScope:
         return hops_visible and visible_ends.issuperset(way.reached)
 
 
+def _shared_acls(ownership: Mapping[str, TenantPart]) -> dict[str, str]:
+    """Return the ACLs that the tenant uses but does not own, as {'shop/acls/web': 'web'}."""
+    shared_acls = {}
+    for topology, owned in ownership.items():
+        for interface in owned.document.endpoints().values():
+            for acl in interface.acls:
+                if Section.ACLS.id(acl) not in owned.entities:
+                    shared_acls[f"{topology}/acls/{acl}"] = acl
+    return shared_acls
+
+
 def _qualified_entities(ownership: Mapping[str, TenantPart]) -> set[str]:
     """Return the identifiers of the tenant's objects, each preceded by its topology."""
     entities: set[str] = set()
@@ -411,23 +428,25 @@ def _qualified_entities(ownership: Mapping[str, TenantPart]) -> set[str]:
     return entities
 
 
-def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]:
+def _filters_of(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]:
     return {field.name: getattr(query, field.name) for field in fields(query)}
 
 
 def _is_own(view: View, owned: TenantPart, tenant: str) -> bool:
     """Return whether the tenant owns the object that `view` describes."""
     view_tenant = getattr(view, "tenant", "")
+    # `owner` is a template such as 'acls/{acl}', which the view's fields fill in to give an object's ID.
+    # A view without such a template is never shown to a tenant.
     if not view.owner:
         return False
     if view_tenant:
         return view_tenant == tenant
-    # `owner` is a template that the view's fields fill in to give the ID of the owning object.
     return view.owner.format_map(vars(view)) in owned.entities
 
 
 def _without_foreign_names(view: V, owned: TenantPart) -> V:
     """Return `view` with the names of other tenants' objects removed."""
+    # `own_names` lists the fields, such as `acls`, that hold names from the topology section of that name.
     visible = {section: owned.of(section, getattr(view, section)) for section in view.own_names}
     return redact(view.model_copy(update=visible) if visible else view, owned.foreign_names)
 

@@ -42,14 +42,18 @@ def validation(draft: Draft) -> ValidationView:
 
     def place(path: Path) -> Place:
         # Sources are stored for each object, so use only the section and the name, as in 'acls/web'.
-        return place_of_source(draft.sources.get("/".join(map(str, path[:2])), ""))
+        entity = "/".join(map(str, path[:2]))
+        return place_of_source(draft.sources.get(entity, ""))
 
     document = load_data(draft.topology, draft.sources)
-    costs = acl_costs(document.topology) if document.topology is not None else ()
-    too_large = limit_errors(document.topology, draft.sources) if document.topology is not None else ()
+    topology = document.topology  # This is None if the draft could not be loaded.
+    costs = acl_costs(topology) if topology is not None else ()
+    too_large = limit_errors(topology, draft.sources) if topology is not None else ()
     findings = (*document.findings, *check_acl_costs(costs, place), *too_large)
-    if document.topology is not None and not any(finding.severity == "error" for finding in findings):
-        findings += assertion_errors(document.topology, draft.sources)
+    # Check the assertions only in a topology that has no other errors.
+    has_errors = any(finding.severity == "error" for finding in findings)
+    if topology is not None and not has_errors:
+        findings += assertion_errors(topology, draft.sources)
     is_valid = not any(finding.severity == "error" for finding in findings)
     notes = policy_notes(dataclasses.replace(document, sources=draft.sources)) if is_valid else ()
     return ValidationView(
@@ -61,7 +65,11 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def document_request(host: Host, document: TopologyDocument) -> DocumentRequest:
-    """Return the request that stores a document. An exact document may be an earlier generation."""
+    """Return the request that stores a document.
+
+    A document that is marked `exact` may be a copy of an earlier generation, so its request also gets the
+    topology's history.
+    """
     if not document.exact:
         return DocumentRequest(document)
     return DocumentRequest(document, older_versions=partial(_past_versions, host, document.topology.name))

@@ -78,13 +78,14 @@ def acls(
         if not log:
             print_rules(_select_rules(client, name), json)
             return
-        selected_acls = (
-            None if name is None else {(view.topology, view.acl) for view in _select_rules(client, name)}
-        )
+        selected_acls = None
+        if name is not None:
+            selected_acls = {(view.topology, view.acl) for view in _select_rules(client, name)}
     _print_log(ctx, selected_acls, follow, json)
 
 
 def _print_log(ctx: typer.Context, acls: Set[tuple[str, str]] | None, follow: bool, json: bool) -> None:
+    """Print the log lines of `acls`, which are (topology, ACL) pairs, or of all ACLs if it is None."""
     from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
 
     logs = HostLogs(ctx, lambda client: client.acl_log())
@@ -111,6 +112,7 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
     if name in applied_names(client) or is_file(name):
         topology = topology_name(client, name)
         return tuple(rule for rule in rules if rule.topology == topology)
+    # The name may also have the form FILE/ACL, as in 'shop.yaml/web'.
     file, _, acl = name.rpartition("/")
     if is_file(file):
         return _select_rules(client, f"{topology_name(client, file)}/{acl}")
@@ -172,10 +174,12 @@ def _follow_log(client: Client, reconnect: Reconnect) -> Iterator[AclLogLine]:
     disconnected = False
     while True:
         try:
+            # If the last line is gone after a disconnection, the daemon may have restarted. That resets the
+            # log's sequence numbers, so read the log from the start.
             if disconnected and last_line not in client.acl_log():
-                # A daemon restart resets the log's sequence numbers, so read the log from the start.
                 last_line = None
-            lines = client.acl_log(last_line.number if last_line else 0, LOG_POLL_TIMEOUT)
+            last_number = last_line.number if last_line else 0
+            lines = client.acl_log(last_number, LOG_POLL_TIMEOUT)
         except RetryableError as error:
             disconnected = True
             reconnect.lost(error)
@@ -183,7 +187,8 @@ def _follow_log(client: Client, reconnect: Reconnect) -> Iterator[AclLogLine]:
         reconnect.reached()
         disconnected = False
         yield from lines
-        last_line = lines[-1] if lines else last_line
+        if lines:
+            last_line = lines[-1]
 
 
 def log_text(line: AclLogLine, host_label: str = "") -> str:

@@ -179,13 +179,13 @@ def leave(
         _print_result(json, {"left": member}, f"{member} is no longer a member of the cluster")
         return
     backup_file = cluster.leave()
-    message = (
-        "this host has left the cluster"
-        if backup_file is not None
-        else "this host was the last member, so the database is now a standalone database again"
-    )
+    was_last_member = backup_file is None
+    if was_last_member:
+        message = "this host was the last member, so the database is now a standalone database again"
+    else:
+        message = "this host has left the cluster"
     _print_result(json, {"left": "here", "before": backup_file}, message, backup_file)
-    if backup_file is not None and not context.settings(ctx).has_joined_cluster:
+    if not was_last_member and not context.settings(ctx).has_joined_cluster:
         note_line(
             "the networks of this host keep working. The daemon now needs a remote connection to the "
             "cluster's database; set VSWITCHCTL_INTENT_REMOTE to the addresses of the cluster members, "
@@ -214,7 +214,8 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
         for fault in faults(view, listening):
             print_fault = error_line if fault.level == "error" else warning_line
             print_fault(f"{fault.found}; {fault.remedy}")
-        if view.kind != "file":
+        is_standalone = view.kind == "file"
+        if not is_standalone:
             _report_other_hosts(ctx)
     if not view.writable:
         raise typer.Exit(1)
@@ -289,11 +290,9 @@ def restore(
             abort=True,
         )
     backup_file, result = restoring.run()
-    reserved = [reservation._asdict() for reservation in result.reserved]
-    document = {"file": file, "before": backup_file, **result._asdict(), "reserved": reserved}
-    document["warning_details"] = [warning.model_dump(mode="json") for warning in result.warning_details]
-    document["warnings"] = result.warnings
-    _print_result(json, document, _format_restored(file, result), backup_file)
+    _print_result(
+        json, _restored_as_json(file, backup_file, result), _format_restored(file, result), backup_file
+    )
     if not json:
         for warning in result.warnings:
             if warning not in preview.warnings:
@@ -302,8 +301,22 @@ def restore(
             "a backup does not bring back the hosts' settings and certificates, the VMs' definitions and "
             "disks, open connections or the history of migrations"
         )
-    if result.host != settings.host:
-        launch.restart(settings, lambda _: None)
+    has_new_host_name = result.host != settings.host
+    if has_new_host_name:
+        launch.restart(settings, _ignore_progress)
+
+
+def _ignore_progress(_message: object) -> None:
+    """Discard a progress message."""
+
+
+def _restored_as_json(file: Path, backup_file: Path | None, result: Restored) -> dict[str, object]:
+    document: dict[str, object] = {"file": file, "before": backup_file, **result._asdict()}
+    # Replace the nested objects with plain data.
+    document["reserved"] = [reservation._asdict() for reservation in result.reserved]
+    document["warning_details"] = [warning.model_dump(mode="json") for warning in result.warning_details]
+    document["warnings"] = result.warnings
+    return document
 
 
 def _format_restored(file: Path, result: Restored) -> list[str]:
@@ -367,6 +380,7 @@ def _load_settings_as_root(ctx: typer.Context) -> Settings:
 def _print_result(
     json: bool, document: dict[str, object], text: str | list[str], backup_file: Path | None = None
 ) -> None:
+    """Print `document` with --json, and otherwise `text`. `backup_file` holds the previous database."""
     if json:
         print_json(document)
         return

@@ -24,7 +24,7 @@ STYLES = {
     "failed": "bold red", "lost": "bold red",
     "begun": "cyan", "step": "cyan",
 }  # fmt: skip
-"""The colour for each kind of event.
+"""The colour of an event, by the part of its kind after the dot, such as 'found' in 'drift.found'.
 
 Green marks a healthy state, yellow marks something that is missing or has changed, and red marks a failure.
 """
@@ -85,14 +85,18 @@ def events(
     from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
     from vswitchctl.model.views.events import EventView
 
-    start = None if since is None else parse_since(since)
+    earliest_time = None if since is None else parse_since(since)
     filters: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
     query = {name: value for name, value in filters.items() if value}
     logs = HostLogs(ctx, lambda client: client.list("/events", EventView, **query, format="json"))
     entries = (
         logs.follow(lambda client, reconnect: client.follow(query, reconnect)) if follow else logs.stored()
     )
-    selected = ((host_name, view) for host_name, view in entries if start is None or view.time >= start)
+    selected = (
+        (host_name, view)
+        for host_name, view in entries
+        if earliest_time is None or view.time >= earliest_time
+    )
     if json:
         print_as_data(selected, is_stream=follow)
         return
@@ -105,7 +109,7 @@ def event_text(view: EventView, host_label: str = "") -> Text:
     """Format an event as one coloured line with its time, host, kind, topology and message."""
     from rich.text import Text
 
-    action = view.kind.partition(".")[2]
+    _, _, action = view.kind.partition(".")
     prefix = f"{view.topology}: " if view.topology else ""
     message = " ".join(view.message.split())
     return Text.assemble(

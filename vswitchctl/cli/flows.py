@@ -35,6 +35,9 @@ MAX_COUNTED = 10_000
 Counting all flows would be slow on a large switch.
 """
 
+_COLUMNS = ("PRIO", "PACKETS", "PER SECOND", "FLOW", "FOR")
+"""The headings of the cells that `_flow_row` returns."""
+
 
 class Source(StrEnum):
     OBSERVED = "observed"
@@ -202,16 +205,25 @@ def flows(
 def _note_omitted(client: Client, query: dict[str, Any]) -> None:
     """Print a note with the number of flows that `--limit` has omitted, if any."""
     limit = query["limit"]
-    count_query = {"limit": limit + MAX_COUNTED, "fields": "priority", "sort": "none", "window": None}
-    omitted = len(client.get_json("/flows", **{**query, **count_query})) - limit
-    if omitted > 0:
-        sys.stdout.flush()
-        count = f"{'at least ' if omitted == MAX_COUNTED else ''}{omitted:,}"
-        note_line(
-            f"because of --limit {limit}, the output omits 1 more flow"
-            if omitted == 1
-            else f"because of --limit {limit}, the output omits {count} more flows"
-        )
+    # Repeat the query with a higher limit, in its cheapest form: one field, no sorting and no rates.
+    count_query = {
+        **query,
+        "limit": limit + MAX_COUNTED,
+        "fields": "priority",
+        "sort": "none",
+        "window": None,
+    }
+    omitted = len(client.get_json("/flows", **count_query)) - limit
+    if omitted <= 0:
+        return
+    if omitted == 1:
+        amount = "1 more flow"
+    elif omitted == MAX_COUNTED:
+        amount = f"at least {omitted:,} more flows"
+    else:
+        amount = f"{omitted:,} more flows"
+    sys.stdout.flush()  # The note goes to standard error, and must appear after the flows.
+    note_line(f"because of --limit {limit}, the output omits {amount}")
 
 
 def _print_flows(views: tuple[FlowView, ...], fields: str | None, sort: Sort, json: bool) -> None:
@@ -229,9 +241,6 @@ def _print_flows(views: tuple[FlowView, ...], fields: str | None, sort: Sort, js
             ((view.bridge, view.table, *_flow_row(view)) for view in views),
             views,
         )
-
-
-_COLUMNS = ("PRIO", "PACKETS", "PER SECOND", "FLOW", "FOR")
 
 
 def _field_cells(view: FlowView, names: Sequence[str]) -> list[str]:
@@ -262,16 +271,15 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
     """
     is_terminal = console().is_terminal
     several_hosts = len({view.host for view in views}) > 1
-    for (host, bridge, table), members in groupby(
-        views, key=lambda view: (view.host, view.bridge, view.table)
-    ):
+    sections = groupby(views, key=lambda view: (view.host, view.bridge, view.table))
+    for (host, bridge, table), table_flows in sections:
         title = f"{host} {bridge} {table}" if several_hosts else f"{bridge} {table}"
         if is_terminal:
             print_text(title)
-            print_table(_COLUMNS, map(_flow_row, members))
+            print_table(_COLUMNS, map(_flow_row, table_flows))
         else:
             # Print plain text, because the Rich library takes 0.2 ms per line and there may be 100,000 flows.
-            print_lines((title, *_plain_lines(members)))
+            print_lines((title, *_plain_lines(table_flows)))
 
 
 def _plain_lines(views: Iterable[FlowView]) -> Iterator[str]:

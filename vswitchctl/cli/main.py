@@ -36,7 +36,7 @@ _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 """The ClickException class, which is the base class of all command-line parsing errors.
 
 Newer versions of Typer do not export this class, so it is taken from the base classes of
-`typer.BadParameter`.
+`typer.BadParameter`, whose chain is BadParameter, UsageError, ClickException.
 """
 
 app = typer.Typer(
@@ -102,6 +102,7 @@ def options(
     ] = None,
     version: Annotated[bool, typer.Option("--version", help="Print the version.")] = False,
 ) -> None:
+    # Typer runs this function before every command, to handle the global options.
     state = invocation(ctx)
     state.socket = socket
     state.url = url or None
@@ -137,9 +138,11 @@ def run(arguments: list[str]) -> int:
         completion.prepare()
     try:
         config_file.load(os.environ)
-        code = app(arguments, prog_name="vswitchctl", standalone_mode=False, obj=state)
+        # Without standalone mode, Typer raises errors and returns the exit code instead of exiting.
+        result = app(arguments, prog_name="vswitchctl", standalone_mode=False, obj=state)
         sys.stdout.flush()
     except _CommandLineError as error:
+        # Pydantic puts "Value error, " before the message of a validator.
         message = error.format_message().replace("Value error, ", "").rstrip(".")
         return _handle_error(UserError(message, _help_hint(error)), state)
     except VswitchctlError as error:
@@ -151,7 +154,7 @@ def run(arguments: list[str]) -> int:
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED
     warn_of_missing_hosts(state.missing)
-    return _exit_code(code, state)
+    return _exit_code(result, state)
 
 
 def _exit_code(result: object, state: Invocation) -> int:

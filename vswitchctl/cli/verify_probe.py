@@ -40,49 +40,62 @@ def probe_differences(
     Raise UserError if the topology has no namespace on this host, or if the caller is not root.
     """
     topology = matrix.topology
-    senders = _in_namespaces(topology, sources)
+    source_endpoints = _in_namespaces(topology, sources)
     receivers = _in_namespaces(topology, targets)
     elsewhere = _namespaces_elsewhere(topology)
     external = {name for name, node in topology.nodes.items() if has_own_namespace(node) and node.external}
+    # No probe can run in a namespace that is on another host or belongs to another program.
     absent = elsewhere | external
-    senders = [endpoint for endpoint in senders if split_end(endpoint).node not in absent]
-    local = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
+    senders = [endpoint for endpoint in source_endpoints if split_end(endpoint).node not in absent]
+    local_receivers = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
+
     sample = choose_sample(matrix, senders, receivers, limit)
     test_cases = [
         (packet.source, packet.to, matrix.traffic[packet.traffic])
         for packet in sample.questions
-        if packet.to in local or _is_allowed_ping(matrix, packet)
+        if packet.to in local_receivers or _is_allowed_ping(matrix, packet)
     ]
-    packets = build_probe_requests(topology, test_cases)
+    targets_by_probe = build_probe_requests(topology, test_cases)
     traffic_index = {traffic: index for index, traffic in enumerate(matrix.traffic)}
-    expected = {
-        probe: [
-            endpoint for endpoint in endpoints if _verdict(matrix, probe, endpoint, traffic_index).reaches
-        ]
-        for probe, endpoints in packets.items()
-    }
-    replies = probe_traffic(
-        topology,
-        packets,
-        {probe: endpoints for probe, endpoints in expected.items() if endpoints},
-        absent=absent,
+    expected = _expected_responders(matrix, targets_by_probe, traffic_index)
+    replies = probe_traffic(topology, targets_by_probe, expected, absent=absent)
+    differences = (
+        *_compare_ip_probes(matrix, targets_by_probe, replies, traffic_index),
+        *_compare_frame_probes(matrix, senders, sorted(local_receivers), absent),
     )
-    differences = [
-        *_compare_ip_probes(matrix, packets, replies, traffic_index),
-        *_compare_frame_probes(matrix, senders, sorted(local), absent),
-    ]
-    unasked = sorted(set(replies.unasked.values()))
-    if elsewhere - external:
-        unasked.append(_not_probed(topology, elsewhere - external))
-    if external:
-        unasked.append("External namespaces belong to other programs, so they were at most pinged.")
     view = ProbeView(
-        asked=len(packets) - len(replies.unasked),
+        asked=len(targets_by_probe) - len(replies.unasked),
         answered=len(replies.answered),
         sample=sample.words,
-        unasked=tuple(unasked),
+        unasked=_explain_skipped_probes(topology, replies, remote=elsewhere - external, external=external),
     )
-    return view, tuple(differences)
+    return view, differences
+
+
+def _expected_responders(
+    matrix: Expectations,
+    targets_by_probe: Mapping[ProbeRequest, Sequence[str]],
+    traffic_index: Mapping[Traffic, int],
+) -> dict[ProbeRequest, list[str]]:
+    """Return the endpoints that should reply to each probe. Omit the probes that should get no reply."""
+    expected = {}
+    for probe, targets in targets_by_probe.items():
+        responders = [target for target in targets if _verdict(matrix, probe, target, traffic_index).reaches]
+        if responders:
+            expected[probe] = responders
+    return expected
+
+
+def _explain_skipped_probes(
+    topology: Topology, replies: ProbeReplies, *, remote: Collection[str], external: Collection[str]
+) -> tuple[str, ...]:
+    """Return one note for each reason why probes were not sent."""
+    notes = sorted(set(replies.unasked.values()))
+    if remote:
+        notes.append(_not_probed(topology, remote))
+    if external:
+        notes.append("External namespaces belong to other programs, so they were at most pinged.")
+    return tuple(notes)
 
 
 def _in_namespaces(topology: Topology, endpoints: Sequence[str]) -> list[str]:
@@ -127,22 +140,23 @@ def _is_allowed_ping(matrix: Expectations, packet: SampledPacket) -> bool:
 
 
 def _verdict(
-    matrix: Expectations, ask: ProbeRequest, to: str, traffic_index: Mapping[Traffic, int]
+    matrix: Expectations, probe: ProbeRequest, to: str, traffic_index: Mapping[Traffic, int]
 ) -> Verdict:
-    return matrix.verdicts(ask.source, to)[traffic_index[ask.traffic]]
+    return matrix.verdicts(probe.source, to)[traffic_index[probe.traffic]]
 
 
 def _compare_ip_probes(
     matrix: Expectations,
-    packets: Mapping[ProbeRequest, Sequence[str]],
-    heard: ProbeReplies,
+    targets_by_probe: Mapping[ProbeRequest, Sequence[str]],
+    replies: ProbeReplies,
     traffic_index: Mapping[Traffic, int],
 ) -> Iterator[DifferenceView]:
-    for probe, endpoints in packets.items():
-        responders = heard.answered.get(probe, set())
-        if probe in heard.unasked:
+    for probe, targets in targets_by_probe.items():
+        if probe in replies.unasked:
             continue
-        for endpoint in dict.fromkeys((*endpoints, *sorted(responders))):
+        responders = replies.answered.get(probe, set())
+        # Check each target once, and also every other endpoint that replied.
+        for endpoint in dict.fromkeys((*targets, *sorted(responders))):
             if matrix.endpoints[endpoint].node == matrix.endpoints[probe.source].node:
                 continue
             packet = SampledPacket(probe.source, endpoint, traffic_index[probe.traffic])
@@ -163,24 +177,22 @@ def _compare_frame_probes(
     matrix: Expectations, senders: Sequence[str], receivers: Sequence[str], absent: Collection[str]
 ) -> Iterator[DifferenceView]:
     frame = len(matrix.traffic) - 1  # The last kind of traffic is a frame that is not IP.
-    pairs: dict[Pair, bool] = {}
+    should_reach: dict[Pair, bool] = {}
     for sender in senders:
         for receiver in receivers:
             if matrix.endpoints[sender].node != matrix.endpoints[receiver].node:
-                pairs[sender, receiver] = matrix.verdicts(sender, receiver)[frame].reaches
+                should_reach[sender, receiver] = matrix.verdicts(sender, receiver)[frame].reaches
 
-    def complete(seen: Observations) -> bool:
-        return all(pair in seen.heard for pair, reaches in pairs.items() if reaches)
+    def all_expected_arrived(seen: Observations) -> bool:
+        return all(pair in seen.heard for pair, expected in should_reach.items() if expected)
 
-    received = observe(matrix.topology, complete, absent=absent).heard
-    for pair, reaches in pairs.items():
-        if (pair in received) != reaches:
-            outcome = (
-                f"endpoint {pair[1]} received the frame"
-                if pair in received
-                else f"endpoint {pair[1]} did not receive the frame"
-            )
-            yield _build_difference(matrix, SampledPacket(*pair, frame), outcome)
+    received = observe(matrix.topology, all_expected_arrived, absent=absent).heard
+    for (sender, receiver), expected in should_reach.items():
+        has_arrived = (sender, receiver) in received
+        if has_arrived != expected:
+            verb = "received" if has_arrived else "did not receive"
+            packet = SampledPacket(sender, receiver, frame)
+            yield _build_difference(matrix, packet, f"endpoint {receiver} {verb} the frame")
 
 
 def _build_difference(matrix: Expectations, question: SampledPacket, found: str) -> DifferenceView:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         VerifyView,
     )
 
+# The symbols in a cell of the matrix, which say how much of the traffic reaches the destination.
 ALL = "✓"
 SOME = "◐"
 NONE = "·"
@@ -125,6 +126,7 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
 
 
 def _build_axis(view: VerifyView, groups: Iterable[int]) -> list[Axis]:
+    """Return one entry for each endpoint, or for each group if there are too many endpoints."""
     numbers = sorted(groups)
     ends = [Axis(end, number, frozenset({end})) for number in numbers for end in view.groups[number].members]
     if len(ends) <= MAX_COLUMNS:
@@ -171,7 +173,8 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
     traceable = [
         index for index, why in enumerate(cell.why) if why != ADDRESS and not view.traffic[index].way
     ]
-    return [index for index in traceable if view.traffic[index].version] or traceable
+    ip_traffic = [index for index in traceable if view.traffic[index].version]
+    return ip_traffic or traceable
 
 
 def _by_other_ways(view: VerifyView, cell: CellView) -> list[int]:
@@ -194,30 +197,46 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
     If two endpoints cannot communicate at all, they are listed only if an ACL is a cause. Pairs with an
     indirect way come first, because a long list is cut.
     """
-    cells = (cell for cell in view.cells if cell.selected)
-    for cell in sorted(cells, key=lambda cell: not _by_other_ways(view, cell)):
-        numbers = _relevant_traffic(view, cell)
-        passing = [number for number in numbers if cell.reaches[number]]
-        stopped = [number for number in numbers if not cell.reaches[number]]
-        indirect = _by_other_ways(view, cell)
-        source = _group_label(view.groups[cell.source].members)
-        to = _group_label(view.groups[cell.to].members)
-        undecided = [number for number, why in enumerate(cell.why) if why == Why.UNDECIDED]
-        if undecided:
-            kinds = _format_traffic(view.traffic, undecided)
-            yield f"{source} → {to}: undecided for {kinds}: {cell.reasons[undecided[0]]}"
-        stopped = [number for number in stopped if number not in undecided]
-        is_stopped_by_acl = any(cell.why[number] in BY_RULES for number in stopped)
-        if not stopped or not (passing or indirect or is_stopped_by_acl):
-            continue
-        yield f"{source} → {to}: {_format_traffic(view.traffic, [*passing, *indirect]) or 'nothing'}"
-        reasons: dict[str, list[int]] = {}
-        for number in stopped:
-            line = f" ({cell.sources[number]})" if cell.sources[number] else ""
-            reasons.setdefault(f"{cell.reasons[number]}{line}", []).append(number)
-        for reason, affected in reasons.items():
-            directly = " directly" if indirect else ""
-            yield f"    not {_format_traffic(view.traffic, affected)}{directly}: {reason}"
+    cells = [cell for cell in view.cells if cell.selected]
+    with_indirect_way = [cell for cell in cells if _by_other_ways(view, cell)]
+    without_indirect_way = [cell for cell in cells if not _by_other_ways(view, cell)]
+    for cell in (*with_indirect_way, *without_indirect_way):
+        yield from _cell_lines(view, cell)
+
+
+def _cell_lines(view: VerifyView, cell: CellView) -> Iterator[str]:
+    """Yield the lines for one pair of groups: the undecided traffic, what passes, and what is blocked.
+
+    The lists in this function hold indexes into `view.traffic`, and the cell's tuples have the same order.
+    """
+    source = _group_label(view.groups[cell.source].members)
+    to = _group_label(view.groups[cell.to].members)
+    undecided = [index for index, why in enumerate(cell.why) if why == Why.UNDECIDED]
+    if undecided:
+        kinds = _format_traffic(view.traffic, undecided)
+        yield f"{source} → {to}: undecided for {kinds}: {cell.reasons[undecided[0]]}"
+
+    relevant = _relevant_traffic(view, cell)
+    blocked = [index for index in relevant if not cell.reaches[index] and index not in undecided]
+    if not blocked:
+        return
+    indirect = _by_other_ways(view, cell)
+    passing = [index for index in relevant if cell.reaches[index]] + indirect
+    is_blocked_by_acl = any(cell.why[index] in BY_RULES for index in blocked)
+    if not passing and not is_blocked_by_acl:
+        return
+    yield f"{source} → {to}: {_format_traffic(view.traffic, passing) or 'nothing'}"
+    directly = " directly" if indirect else ""
+    for reason, affected in _group_by_reason(cell, blocked).items():
+        yield f"    not {_format_traffic(view.traffic, affected)}{directly}: {reason}"
+
+
+def _group_by_reason(cell: CellView, traffic_indexes: Iterable[int]) -> dict[str, list[int]]:
+    indexes_by_reason: dict[str, list[int]] = {}
+    for index in traffic_indexes:
+        line = f" ({cell.sources[index]})" if cell.sources[index] else ""
+        indexes_by_reason.setdefault(f"{cell.reasons[index]}{line}", []).append(index)
+    return indexes_by_reason
 
 
 def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
@@ -227,15 +246,15 @@ def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> s
     """
     parts = []
     for way in Way:
-        versions: dict[str, list[int]] = {}
+        listed_versions: dict[str, list[int]] = {}
         for number in numbers:
             kind = traffic[number]
             if kind.way == way:
-                versions.setdefault(kind.name, []).append(kind.version)
-        totals = Counter(kind.name for kind in traffic if kind.way == way)
+                listed_versions.setdefault(kind.name, []).append(kind.version)
+        checked_version_count = Counter(kind.name for kind in traffic if kind.way == way)
         names = ", ".join(
-            name if len(present) == totals[name] else f"{name} (IPv{present[0]})"
-            for name, present in versions.items()
+            name if len(versions) == checked_version_count[name] else f"{name} (IPv{versions[0]})"
+            for name, versions in listed_versions.items()
         )
         if names:
             parts.append(f"{names} {WAY_WORDS[way]}" if way else names)
@@ -380,6 +399,13 @@ def summary(view: VerifyView) -> str:
     elif proof.asked != 1:
         packets = f"all {packets}"
     traces = counted(proof.traces, "trace") + (f" ({proof.sample})" if proof.sample else "")
+    reachable = f"reachable endpoint pairs (within a tenant or through a router): {reach} of {pairs}"
+    checked = f"checked {packets} with {traces}"
+    return f"{reachable}; {checked}: {_overall_verdict(view)}"
+
+
+def _overall_verdict(view: VerifyView) -> str:
+    """Describe the most serious result of the verification."""
     if view.differences:
         verdict = counted(len(view.differences), "difference")
     elif view.protections.failed:
@@ -388,8 +414,8 @@ def summary(view: VerifyView) -> str:
         verdict = f"a mirror that vswitchctl does not manage sends packets to {', '.join(view.mirror_ports)}"
     elif view.has_unknown_flows:
         verdict = "it is not proven that the flows match the topology"
-    elif proof.beyond:
-        verdict = f"{counted(proof.beyond, 'packet')} could not be traced on other hosts"
+    elif view.proof.beyond:
+        verdict = f"{counted(view.proof.beyond, 'packet')} could not be traced on other hosts"
     elif view.blocked:
         blocked_pairs = {pair for fault in view.blocked for pair in fault.pairs}
         verdict = f"faults block {counted(len(blocked_pairs), 'pair')}"
@@ -397,6 +423,4 @@ def summary(view: VerifyView) -> str:
         verdict = "the checked packets match the topology, but the others are not proven"
     else:
         verdict = "isolation is not proven" if view.isolation_lost else "the flows match the topology"
-    reachable = f"reachable endpoint pairs (within a tenant or through a router): {reach} of {pairs}"
-    checked = f"checked {packets} with {traces}"
-    return f"{reachable}; {checked}: {verdict}"
+    return verdict

@@ -78,15 +78,17 @@ class Guard:
             raise TypeError(f"unsupported ASGI scope: {scope['type']}")
         headers = Headers(scope=scope)
         peer: Peer = scope.get("state", {}).get("peer", Peer())
-        caller = self._identify_caller(peer, headers)
-        if isinstance(caller, Refusal):
-            await caller.response(headers)(scope, receive, send)
+        identity = self._identify_caller(peer, headers)
+        if isinstance(identity, Refusal):
+            await identity.response(headers)(scope, receive, send)
             return
+        caller: Caller = identity
         call = self._find_call(scope)
         refusal = self._check_limits(caller)
         if refusal is None and await self._has_grant(caller, call, scope, headers):
             caller = replace(caller, role=Role.OPERATOR)
-        refusal = refusal or _check_permissions(caller, call)
+        if refusal is None:
+            refusal = _check_permissions(caller, call)
         if refusal is not None:
             _audit(caller, peer, scope, call, refusal.problem.status)
             await refusal.response(headers)(scope, receive, send)
@@ -95,19 +97,26 @@ class Guard:
         send = self._sessions.rechecking(send, caller, peer)
         with self._session(caller, peer):
             async with self._turn(caller, scope) as end_turn:
-                await self._app(scope, receive, _watch_reply(send, end_turn, caller, peer, scope, call))
+
+                def on_reply_start(status: int) -> None:
+                    end_turn()
+                    _audit(caller, peer, scope, call, status)
+
+                await self._app(scope, receive, _watch_reply(send, on_reply_start))
 
     def _turn(self, caller: Caller, scope: Scope) -> AbstractAsyncContextManager[Callable[[], None]]:
         """Queue all requests of a tenant, and the plans and traces of a viewer, until the reply begins.
 
         A forwarded request has its own queue, or two hosts that ask each other would wait for each other.
+        The context manager yields a function that lets the next request of the queue start.
         """
         role, token = caller.user
         is_post_of_viewer = role is Role.VIEWER and token and scope["method"] == "POST"
         if caller.tenant is None and not is_post_of_viewer:
             return nullcontext(lambda: None)
         is_waiting = waits(QueryParams(scope["query_string"]).multi_items()) > 0
-        return self._turns.taken(f"{caller.tenant or token} {caller.host}", waits=is_waiting)
+        queue_name = f"{caller.tenant or token} {caller.host}"
+        return self._turns.taken(queue_name, waits=is_waiting)
 
     def _origin(self, headers: Headers) -> tuple[Role, str] | None:
         """Return the role and the token ID of the user behind another daemon's request.
@@ -123,6 +132,7 @@ class Guard:
         return Role(role), ""
 
     def _identify_caller(self, peer: Peer, headers: Headers) -> Caller | Refusal:
+        """Identify the caller by its user ID on the Unix socket, by a host certificate, or by a token."""
         if peer.uid is not None:
             user = headers.get(USER_HEADER, "")
             return Caller(f"user {user}" if USER_NAME.fullmatch(user) else f"uid {peer.uid}", Role.ADMIN)
@@ -133,9 +143,8 @@ class Guard:
                 f"host {peer.host}", Role.VIEWER, tenant=name, host=peer.host, origin=self._origin(headers)
             )
         try:
-            return self._authenticate_token(peer, headers) or self._refuse_unauthenticated(
-                peer, "authorization" in headers
-            )
+            caller = self._authenticate_token(peer, headers)
+            return caller or self._refuse_unauthenticated(peer, has_token="authorization" in headers)
         except VswitchctlError as error:
             return Refusal(problem_of(error), {"Retry-After": "1"} if error.retryable else {})
 
@@ -167,8 +176,8 @@ class Guard:
         `has_token` is true if the request contained an invalid token, and false if it contained no token.
         """
         site = site_of(peer.address) if peer.address else ""
-        may_warn = not self._warning_limiter.take(site)
-        if may_warn:
+        seconds_until_next_warning = self._warning_limiter.take(site)
+        if not seconds_until_next_warning:
             _log.warning(
                 "refused a request from %s, because the request has no valid token", site or "an unknown peer"
             )
@@ -211,6 +220,7 @@ class Guard:
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
+        """Publish the caller in the context variables, and hold one of its concurrency slots."""
         name_token = ACTING.set(caller.name)
         caller_token = CALLER.set(caller)
         slot = self._concurrent.held(caller.account) if caller.account else nullcontext()
@@ -295,13 +305,12 @@ def _check_permissions(caller: Caller, call: Call | None) -> Refusal | None:
     return Refusal(problem_of(error))
 
 
-def _watch_reply(
-    send: Send, on_start: Callable[[], None], caller: Caller, peer: Peer, scope: Scope, call: Call | None
-) -> Send:
+def _watch_reply(send: Send, on_start: Callable[[int], None]) -> Send:
+    """Wrap `send`, so that it calls `on_start` with the HTTP status when the reply begins."""
+
     async def watched(message: Message) -> None:
         if message["type"] == "http.response.start":
-            on_start()
-            _audit(caller, peer, scope, call, message["status"])
+            on_start(message["status"])
         await send(message)
 
     return watched

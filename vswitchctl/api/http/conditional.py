@@ -9,14 +9,14 @@ from __future__ import annotations
 import hashlib
 import re
 from http import HTTPStatus
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
 from fastapi import Depends, Header, Request, Response
 
 from vswitchctl.api.host import Host
 from vswitchctl.errors import NotFound, Outdated
 
-_TAG: Final = re.compile(r'(W/)?"([^"]*)"')
+_TAG: Final = re.compile(r'(?P<weak>W/)?"(?P<value>[^"]*)"')
 
 MAX_GENERATION: Final = 2**63 - 1
 """The highest version number of a topology, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
@@ -58,7 +58,8 @@ def represented(request: Request, generation: int, content: str, *, state: bool 
     tag = f"{generation}{digest}"
     headers = {"ETag": f'"{tag}"'}
     if_none_match = request.headers.get("if-none-match", "")
-    if if_none_match.strip() == "*" or tag in (match[2] for match in _TAG.finditer(if_none_match)):
+    cached_tags = (match["value"] for match in _TAG.finditer(if_none_match))
+    if if_none_match.strip() == "*" or tag in cached_tags:
         return Response(status_code=HTTPStatus.NOT_MODIFIED, headers=headers)
     return Response(content, media_type="application/json", headers=headers)
 
@@ -83,23 +84,28 @@ class Condition:
 
         Version 0 means that the topology must not exist. This method may block, and may raise Outdated.
         """
-        if self._if_match is None and (self.absent or self._if_none_match is None):
-            return 0 if self.absent else None
-        current = _read_generation(host, topology)
-        if self._if_match is None:
-            return self._check_if_none_match(topology, current)
-        if self._if_match.strip() == "*" and current:
+        if self._if_match is not None:
+            return self._check_if_match(self._if_match, topology, _read_generation(host, topology))
+        if self.absent:
+            return 0
+        if self._if_none_match is not None:
+            return self._check_if_none_match(topology, _read_generation(host, topology))
+        return None
+
+    @staticmethod
+    def _check_if_match(header: str, topology: str, current: int) -> int:
+        """Return the version that the If-Match header requires. Weak ETags never match."""
+        if header.strip() == "*" and current:
             return current
-        requested = [
-            int(text) for weak, text in _parse_etags(self._if_match) if not weak and text.isdecimal()
-        ]
+        strong_tags = [tag for tag in _parse_etags(header) if not tag.is_weak]
+        requested = [int(tag.generation) for tag in strong_tags if tag.generation.isdecimal()]
         candidates = [generation for generation in requested if generation <= MAX_GENERATION]
         if current in candidates:
             return current
         if len(candidates) == 1:
             # The write itself rejects this outdated version.
             return candidates[0]
-        required = self._if_match[:80]
+        required = header[:80]
         raise Outdated(
             f"topology '{topology}' is at generation {current}, but the If-Match header requires {required}"
             if current
@@ -115,7 +121,7 @@ class Condition:
 
         Raise Outdated if the header lists that version (RFC 9110 section 13.1.2).
         """
-        if str(current) in (text for _, text in _parse_etags(self._if_none_match or "")):
+        if str(current) in (tag.generation for tag in _parse_etags(self._if_none_match or "")):
             raise Outdated(
                 (
                     "the request is refused, because its If-None-Match header matches the current "
@@ -129,9 +135,17 @@ class Condition:
         return current
 
 
-def _parse_etags(header: str) -> list[tuple[str | None, str]]:
-    """Split each ETag of a header into its weak prefix ('W/' or None) and its generation number."""
-    return [(match[1], match[2].partition(";")[0]) for match in _TAG.finditer(header)]
+class _ETag(NamedTuple):
+    is_weak: bool
+    generation: str
+
+
+def _parse_etags(header: str) -> list[_ETag]:
+    """Parse a header such as `"7", W/"8;0f3a"`, and discard the hashes."""
+    return [
+        _ETag(is_weak=match["weak"] is not None, generation=match["value"].partition(";")[0])
+        for match in _TAG.finditer(header)
+    ]
 
 
 def _read_generation(host: Host, topology: str) -> int:

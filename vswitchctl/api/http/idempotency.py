@@ -14,7 +14,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from time import monotonic
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
 from fastapi import Request, Response
@@ -65,6 +65,13 @@ READ_ONLY_POST_SUFFIXES: Final = (
 """The path suffixes of POST routes that change nothing and therefore need no idempotency key."""
 
 
+class _Key(NamedTuple):
+    """An idempotency key, and a hash of the Authorization header that came with it."""
+
+    caller_hash: bytes
+    header_value: str
+
+
 @dataclass
 class _CachedReply:
     """The cached result of a request: either the ID of its operation or its HTTP response."""
@@ -73,6 +80,11 @@ class _CachedReply:
     status: int = 0
     headers: list[tuple[bytes, bytes]] = field(default_factory=list)
     body: bytes = b""
+
+    @property
+    def is_cacheable(self) -> bool:
+        """Return whether a response was sent, reports success and is small enough to keep."""
+        return 0 < self.status < HTTPStatus.BAD_REQUEST and len(self.body) <= MAX_CACHED_REPLY_BYTES
 
 
 @dataclass
@@ -100,7 +112,7 @@ class IdempotencyKeys:
         self._app = app
         self._max_keys = kept
         self._lifetime = seconds
-        self._records: OrderedDict[tuple[bytes, str], _Record] = OrderedDict()
+        self._records: OrderedDict[_Key, _Record] = OrderedDict()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         key = Headers(scope=scope).get(IDEMPOTENCY_HEADER) if scope["type"] == "http" else None
@@ -123,19 +135,23 @@ class IdempotencyKeys:
                 HTTPStatus.BAD_REQUEST,
             )(scope, receive, send)
             return
-        caller = hashlib.blake2b(request.headers.get("authorization", "").encode(), digest_size=16).digest()
-        await self._execute_once(
-            (caller, key), _hash_request(scope, request.headers, body), body, scope, receive, send
-        )
+        authorization = request.headers.get("authorization", "")
+        caller_hash = hashlib.blake2b(authorization.encode(), digest_size=16).digest()
+        digest = _hash_request(scope, request.headers, body)
+        await self._execute_once(_Key(caller_hash, key), digest, body, scope, receive, send)
 
     async def _execute_once(
-        self, key: tuple[bytes, str], digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
+        self, key: _Key, digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
+        """Replay the reply to an earlier request with this key, or else run the request.
+
+        If the earlier request leaves no reply, the loop looks again, because a concurrent retry may have
+        started in the meantime.
+        """
         while (record := self._find_record(key)) is not None:
             if record.request != digest:
-                _, header_value = key
                 detail = (
-                    f"the value '{header_value}' of the {IDEMPOTENCY_HEADER} "
+                    f"the value '{key.header_value}' of the {IDEMPOTENCY_HEADER} "
                     "header was already used for a different request"
                 )
                 await _refusal(detail, HTTPStatus.UNPROCESSABLE_ENTITY)(scope, receive, send)
@@ -146,7 +162,7 @@ class IdempotencyKeys:
                 return
         await self._execute_and_cache(key, digest, body, scope, receive, send)
 
-    def _find_record(self, key: tuple[bytes, str]) -> _Record | None:
+    def _find_record(self, key: _Key) -> _Record | None:
         """Drop the expired records, and return the record of `key` if there is one."""
         oldest = monotonic() - self._lifetime
         while self._records and next(iter(self._records.values())).since < oldest:
@@ -154,7 +170,7 @@ class IdempotencyKeys:
         return self._records.get(key)
 
     async def _execute_and_cache(
-        self, key: tuple[bytes, str], digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
+        self, key: _Key, digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
         record = _Record(digest, monotonic(), asyncio.get_running_loop().create_future())
         self._records[key] = record
@@ -181,15 +197,19 @@ class IdempotencyKeys:
                 send_and_record,
             )
         finally:
+            # A request that started an operation already has its answer, from `cache_operation`.
             if not record.answer.done():
-                cacheable = (
-                    sent.status
-                    and sent.status < HTTPStatus.BAD_REQUEST
-                    and len(sent.body) <= MAX_CACHED_REPLY_BYTES
-                )
-                if not cacheable and self._records.get(key) is record:
-                    del self._records[key]
-                record.answer.set_result(sent if cacheable else None)
+                self._cache_or_forget(key, record, sent)
+
+    def _cache_or_forget(self, key: _Key, record: _Record, reply: _CachedReply) -> None:
+        """Keep the reply for retries if possible. Otherwise, free the key so that a retry runs again."""
+        if reply.is_cacheable:
+            record.answer.set_result(reply)
+            return
+        # The record may have been evicted, and the key may belong to a newer request by now.
+        if self._records.get(key) is record:
+            del self._records[key]
+        record.answer.set_result(None)
 
 
 def replay_body(body: bytes, receive: Receive) -> Receive:
@@ -209,7 +229,8 @@ def _hash_request(scope: Scope, headers: Headers, body: bytes) -> bytes:
 
     The hash ignores the `wait` parameter, because that parameter does not affect what the request changes.
     """
-    query = sorted(pair for pair in parse_qsl(scope["query_string"].decode("latin-1")) if pair[0] != "wait")
+    parameters = parse_qsl(scope["query_string"].decode("latin-1"))
+    query = sorted((name, value) for name, value in parameters if name != "wait")
     conditions = (headers.get("if-match", ""), headers.get("if-none-match", ""))
     parts = (scope["method"], scope["path"], repr(query), *conditions)
     return hashlib.blake2b("\0".join(parts).encode() + b"\0" + body, digest_size=32).digest()
@@ -242,7 +263,8 @@ async def _reply_with_operation(operation_id: str, scope: Scope) -> Response:
             "daemon no longer has a record of that operation"
         )
         return _refusal(detail, HTTPStatus.CONFLICT, error.remedy)
-    write = Write(request, host, waiting, Condition(None, None), _parse_wait(request))
+    unconditional = Condition(if_match=None, if_none_match=None)
+    write = Write(request, host, waiting, unconditional, _parse_wait(request))
     return await write.answer(lambda: operation)
 
 
@@ -252,7 +274,8 @@ def _parse_wait(request: Request) -> float | None:
     FastAPI validated only the original request, and the retry may have a different value.
     """
     wait_text = request.query_params.get("wait", "")
-    return min(float(wait_text), MAX_WRITE_WAIT) if wait_text.replace(".", "", 1).isdecimal() else None
+    is_plain_number = wait_text.replace(".", "", 1).isdecimal()
+    return min(float(wait_text), MAX_WRITE_WAIT) if is_plain_number else None
 
 
 def _refusal(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain, islice
-from typing import Annotated, Literal
+from typing import Annotated, Literal, NamedTuple
 
 from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
@@ -55,8 +55,15 @@ MEDIA_TYPES: dict[Format, str] = {
 }
 
 
-FlowParameters = tuple[FlowQuery, FlowSort | None, Cursor | None]
-"""The parameters of a request to list OpenFlow flows: filters, sort order and pagination cursor."""
+class FlowParameters(NamedTuple):
+    """The parameters of a request to list OpenFlow flows.
+
+    `requested_sort` is None if the client chose no order, whereas `query.sort` always has a value.
+    """
+
+    query: FlowQuery
+    requested_sort: FlowSort | None
+    after: Cursor | None
 
 
 async def _query(
@@ -210,7 +217,8 @@ async def _query(
         window=window,
         has=tuple(map(_field_name, has or ())),
     )
-    return query, sort, None if cursor is None else place_of(cursor, sort)
+    after = None if cursor is None else place_of(cursor, sort)
+    return FlowParameters(query, requested_sort=sort, after=after)
 
 
 def _field_name(text: str) -> str:
@@ -266,15 +274,18 @@ async def flows(
     ] = False,
 ) -> Response:
     """List the OpenFlow flows, each with the entity, the rule and the file line that produced the flow."""
-    query, sort, after = asked
+    query, requested_sort, after = asked
     if format is None:
         format = "ndjson" if wants_lines(request) else "json"
-    if sort is None and format == "ndjson" and query.limit is None and after is None:
+    # By default, a stream of all flows is unsorted, so that it can begin before the last flow is read.
+    is_whole_list = query.limit is None and after is None
+    if requested_sort is None and format == "ndjson" and is_whole_list:
         query = replace(query, sort="none")
     reply_fields = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
     if structured:
         reply_fields |= STRUCTURED_FIELDS
-    read_local = (tenant or host.flows).flows
+    flow_reader = tenant or host.flows  # A tenant's reader hides the flows of other tenants.
+    read_local = flow_reader.flows
 
     def answer() -> Response:
         result = flows_of_hosts(request, read_local, query, after)
@@ -308,10 +319,11 @@ def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str])
 
     A plain response is cheaper, because each stream needs a thread and 260 kB for compression.
     """
-    first = list(islice(parts, 2))
-    if len(first) < 2:
-        return Response("".join(first), media_type=media_type, headers=headers)
-    return StreamingResponse(chain(first, parts), media_type=media_type, headers=headers)
+    first_parts = list(islice(parts, 2))
+    is_short = len(first_parts) < 2
+    if is_short:
+        return Response("".join(first_parts), media_type=media_type, headers=headers)
+    return StreamingResponse(chain(first_parts, parts), media_type=media_type, headers=headers)
 
 
 def _parse_fields(fields: str) -> set[str]:

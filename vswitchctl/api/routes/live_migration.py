@@ -48,16 +48,23 @@ async def _get_source_host(
     ] = None,
 ) -> str | None:
     """Return the source host that the request names. A request from another host is never forwarded."""
-    return LOCAL_HOST_ALIAS if caller_of(request).host else host
+    is_from_other_daemon = bool(caller_of(request).host)
+    return LOCAL_HOST_ALIAS if is_from_other_daemon else host
 
 
 SourceDep = Annotated[str | None, Depends(_get_source_host)]
 
 
 def _migrations_of(host: Host, source: str | None, domain: str = "") -> MigrationStarter | RemoteMigrations:
-    """Return the object that controls the migrations of the host `source`, or of the host of `domain`."""
-    source = source or (host.find_source_host(domain) if domain else host.name)
-    return host.migration if source in (LOCAL_HOST_ALIAS, host.name) else host.remote_migrations(source)
+    """Return the object that controls the migrations of the host `source`.
+
+    The default source is the host that runs the VM `domain`, or this host if no VM is given.
+    """
+    if not source:
+        source = host.find_source_host(domain) if domain else host.name
+    if source in (LOCAL_HOST_ALIAS, host.name):
+        return host.migration
+    return host.remote_migrations(source)
 
 
 def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
@@ -87,7 +94,8 @@ async def migrate(
     Closing the connection aborts the migration. If the VM is not running, only its definition is migrated,
     and its disks must already be on the destination host.
     """
-    if caller_of(http_request).host:
+    is_from_other_daemon = bool(caller_of(http_request).host)
+    if is_from_other_daemon:
         check_forwarded_uris(request)
     return await _start_progress_stream(
         waiting, lambda: _migrations_of(host, source, domain).migrate(domain, request)
@@ -120,7 +128,7 @@ async def evacuate(
     The stream has one line for each step of each VM. If a VM cannot be migrated, its last line has the phase
     'failed' and gives the reason. Closing the connection aborts the migrations in progress.
     """
-    # An empty list cannot be refused, because the clients of release 0.9.0 send it instead of omitting it.
+    # An empty list of destinations only gets a warning, because clients of release 0.9.0 send it by default.
     is_empty = "to" in request.model_fields_set and not request.to
     warnings = ["the list of destinations is empty, so every suitable host is used"] if is_empty else []
     return await _start_progress_stream(
@@ -163,6 +171,8 @@ class _MigrationStream(StreamingResponse):
         try:
             await super().__call__(scope, receive, send)
         finally:
+            # Closing the generator aborts an unfinished migration. The shield lets this run even if the
+            # request has been cancelled.
             with CancelScope(shield=True):
                 await to_thread.run_sync(self._steps.close)
 

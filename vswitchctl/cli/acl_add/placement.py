@@ -33,21 +33,31 @@ def insert_rule(
     if not 0 <= index <= len(rules):
         raise UserError(f"ACL {acl} has no position {number}", f"use a position from 1 to {len(rules) + 1}")
     source = stored.sources.get(Section.ACLS.id(acl), "")
-    # A rule without a line of its own is shown with the line of its ACL.
-    places = [
-        stored.sources.get(Section.ACLS.part(acl, old_index + 1)) or source for old_index in range(len(rules))
-    ]
-    places.insert(index, source)
-    # The change needs a line number for every rule, or none at all.
-    lines = [split_source(place).line for place in places]
-    known_lines = tuple(map(int, lines)) if all(map(str.isdecimal, lines)) else ()
-    change = PolicyChange("acls", acl, (*rules[:index], rule, *rules[index:]), source, known_lines)
+    lines = _line_numbers(stored, acl, acl_source=source, new_index=index)
+    change = PolicyChange("acls", acl, (*rules[:index], rule, *rules[index:]), source=source, lines=lines)
     _require_effect(change.applied(stored.topology), RuleId(acl, index))
     return change, index + 1
 
 
+def _line_numbers(stored: TopologyDocument, acl: str, *, acl_source: str, new_index: int) -> tuple[int, ...]:
+    """Return the file's line number for each rule after the insertion, or () if one of them is unknown.
+
+    A rule without a line of its own, such as the new rule, gets the line of its ACL.
+    """
+    rule_numbers = range(1, len(stored.topology.acls[acl]) + 1)
+    sources = [stored.sources.get(Section.ACLS.part(acl, number)) or acl_source for number in rule_numbers]
+    sources.insert(new_index, acl_source)
+    lines = [split_source(source).line for source in sources]
+    if not all(line.isdecimal() for line in lines):
+        return ()
+    return tuple(map(int, lines))
+
+
 def _default_index(rules: Sequence[Rule], new: Rule) -> int:
-    """Choose the position at which a new rule overrides no rule that blocks particular traffic."""
+    """Choose the position of a new rule, so that it overrides no rule that blocks particular traffic.
+
+    A blocking rule goes first. An allowing rule goes last, but before a final rule that blocks everything.
+    """
     if new.action != "allow":
         return 0
     same_direction = [index for index, rule in enumerate(rules) if rule.direction == new.direction]
@@ -61,21 +71,24 @@ def _blocks_everything(rule: Rule) -> bool:
 
 
 def _require_effect(topology: Topology, new: RuleId) -> None:
+    """Raise Conflict if earlier rules handle all packets of the new rule."""
     try:
-        found = hidden_rules(topology, (user.acls for user in policy_users(topology)))
-        hiding = next((hidden.hidden_by for hidden in found if hidden.rule == new), ())
+        all_hidden = hidden_rules(topology, (user.acls for user in policy_users(topology)))
+        hiding_rules = next((hidden.hidden_by for hidden in all_hidden if hidden.rule == new), ())
     except SearchLimitReached:
         warning_line("there are too many overlapping rules to check whether the new rule has an effect")
         return
-    if not hiding:
+    if not hiding_rules:
         return
-    first = hiding[0]
+    first = hiding_rules[0]
     rule = topology.acls[first.acl][first.position]
-    others = " and other rules handle" if len(hiding) > 1 else " handles"
+    others = " and other rules handle" if len(hiding_rules) > 1 else " handles"
+    if first.acl == new.acl:
+        remedy = f"to put the new rule before that rule, add --position {first.position + 1}"
+    else:
+        remedy = f"add the rule to ACL {first.acl} instead"
     raise Conflict(
         f"the new rule would have no effect, because rule {first.position + 1} of ACL {first.acl} "
         f"({rule.action} {rule_words(rule)}){others} its packets first",
-        f"to put the new rule before that rule, add --position {first.position + 1}"
-        if first.acl == new.acl
-        else f"add the rule to ACL {first.acl} instead",
+        remedy,
     )

@@ -66,7 +66,7 @@ class Client(Transport):
         """Create an API client for a local or remote daemon.
 
         Pass `validate=False` to get plans and progress reports as plain JSON, which avoids the slow import of
-        pydantic.
+        pydantic. `missing` collects the error of each host that does not reply.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -180,11 +180,12 @@ class Client(Transport):
 
             from vswitchctl.model.document.acl import Rule
 
-            body = (
-                change.value
-                if isinstance(change.value, BaseModel)
-                else RootModel[tuple[Rule, ...]](change.value)
-            )
+            # A group is a model already, whereas an ACL is a tuple of rules that needs a wrapper.
+            body: BaseModel
+            if isinstance(change.value, BaseModel):
+                body = change.value
+            else:
+                body = RootModel[tuple[Rule, ...]](change.value)
             lines = ",".join(map(str, change.lines)) or None
             return self._write("PUT", path, body, wait, **query, source=change.source, lines=lines)
 
@@ -264,7 +265,9 @@ class Client(Transport):
         self, name: str, generation: int, *, expected_generation: int | None = None
     ) -> OperationView:
         path = f"/topologies/{quote_name(name)}:rollback"
-        return self._write("POST", path, None, None, expected=expected_generation, generation=generation)
+        return self._write(
+            "POST", path, body=None, wait=None, expected=expected_generation, generation=generation
+        )
 
     def events(self, operation_id: str, seconds: float) -> Iterator[OperationView]:
         """Yield progress reports of a topology change until it finishes or the timeout expires.
@@ -277,14 +280,15 @@ class Client(Transport):
         for line in self._stream_lines("GET", path, None, {"wait": seconds}):
             view = self._parse_operation(line)
             yield view
-        running = view is None or view.state == "running"
-        if running and time.monotonic() < deadline:
+        is_unfinished = view is None or view.state == "running"
+        if is_unfinished and time.monotonic() < deadline:
             raise self._disconnect_error()
 
     def follow(self, query: dict[str, Any], reconnect: Reconnect) -> Iterator[EventView]:
         """Yield the daemon's recent events, and then each new event as it happens.
 
-        If the connection is lost, reconnect and resume the stream.
+        If the connection is lost, reconnect and resume the stream. Each server-sent event is a line
+        'id: ID', followed by a line 'data: JSON'.
         """
         from vswitchctl.model.views.events import EventView
 
@@ -295,11 +299,11 @@ class Client(Transport):
                     reconnect.reached()
                     for line in response.iter_lines():
                         if line.startswith("id: "):
-                            event_headers = {"Last-Event-ID": line.removeprefix("id: ")}
+                            resume_after_this_event = {"Last-Event-ID": line.removeprefix("id: ")}
                         elif line.startswith("data: "):
                             yield self._parse(line.removeprefix("data: "), EventView)
                             # Resume after this event only now that it has been delivered.
-                            resume_headers = event_headers
+                            resume_headers = resume_after_this_event
                 raise self._disconnect_error()
             except RetryableError as error:
                 reconnect.lost(error)
@@ -355,10 +359,11 @@ class Client(Transport):
         path = f"/topologies/{quote_name(request.topology)}:verify"
         query = {"from": request.source, "to": request.to, "limit": request.limit, "format": "ndjson"}
         with self._suggest_topology(request.topology):
-            progress = None
+            has_result = False
             for progress in self.stream("GET", path, VerifyProgress, **query):
                 yield progress
-            if progress is None or progress.result is None:
+                has_result = progress.result is not None
+            if not has_result:
                 raise self._disconnect_error()
 
     def acls(self) -> tuple[AclRuleView, ...]:
@@ -383,12 +388,13 @@ class Client(Transport):
         from vswitchctl.model.views.vms import MigrationProgress
 
         self._check_release(request)
-        last = None
-        for last in self.stream("POST", f"/vms/{quote_name(domain)}/migration", MigrationProgress, request):
-            if last.error:
-                raise UserError(last.error)
-            yield last
-        if last is None or last.phase != "done":
+        is_done = False
+        for step in self.stream("POST", f"/vms/{quote_name(domain)}/migration", MigrationProgress, request):
+            if step.error:
+                raise UserError(step.error)
+            yield step
+            is_done = step.phase == "done"
+        if not is_done:
             raise self._disconnect_error()
 
     def evacuate(self, request: EvacuationRequest) -> Iterator[EvacuationProgress]:
@@ -431,7 +437,7 @@ class Client(Transport):
 
             names = [view.name for view in self.list("/topologies", TopologyView, host=".")]
             if name in names:
-                raise
+                raise  # The topology exists, so the error is about another object.
             raise NotFound(
                 error.message, _unknown_topology_remedy(name, names, "vswitchctl show topologies")
             ) from error

@@ -49,7 +49,10 @@ GROUPS: Final = {
     "import": None,
     "service": None,
 }
-"""Maps each command group to its equivalent of `list`. For example, `db list` runs `db status`."""
+"""Maps each command group to its equivalent of `list`, or to None if it has none.
+
+For example, `db list` runs `db status`.
+"""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
@@ -109,15 +112,16 @@ ADVICE: Final = {
 def _build_subcommand_advice() -> dict[tuple[str, str], str]:
     advice = {}
 
-    def add(group: str, verbs: Collection[str], text: str) -> None:
+    def add(group: str, verbs: Collection[str], text: str, *, existing: Collection[str] = ()) -> None:
+        """Add advice for each verb, except for the `existing` ones, which are real subcommands."""
         for verb in verbs:
-            advice[group, verb] = text
+            if verb not in existing:
+                advice[group, verb] = text
 
     for group in ("acl", "group", "node"):
-        add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE")
-        add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME")
-        del advice[group, "set"], advice[group, "remove"]  # These subcommands exist.
-    del advice["acl", "add"]  # This subcommand exists too.
+        real_verbs = ("set", "remove", "add") if group == "acl" else ("set", "remove")
+        add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE", existing=real_verbs)
+        add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME", existing=real_verbs)
     add("host", CREATE_VERBS, "add the host to the topology file, and use: vswitchctl cluster invite NAME")
     add("host", DELETE_VERBS, "to forget a removed host, use: vswitchctl host forget NAME")
     add("token", ("add", "new"), "use: vswitchctl token create")
@@ -185,10 +189,12 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
         raise UserError(f"there is no command '{group} {verb}'", SUBCOMMAND_ADVICE[group, verb])
     if listing is None or verb not in READ_VERBS:
         return [group, *arguments]
+    # For these groups, `show` and its synonyms mean the same as `list`.
     if verb in LIST_VERBS or group in ("lab", "cluster", "db", "pki"):
         return [*listing, *rest]
     # `acl show TOPOLOGY NAME` is a real subcommand, whereas `acl show NAME` means `show acls NAME`.
-    if group in ("acl", "group", "node") and (_count_names(rest) > 1 or {"-h", "--help"} & set(rest)):
+    wants_help = "-h" in rest or "--help" in rest
+    if group in ("acl", "group", "node") and (_count_names(rest) > 1 or wants_help):
         return [group, "show", *rest]
     return ["show", f"{group}s", *rest]
 
@@ -209,9 +215,12 @@ def _count_names(arguments: list[str]) -> int:
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
     """Remove a redundant verb from the arguments, so that `events list` becomes `events`.
 
-    `flows list` stays unchanged, because "list" could be the name of a bridge.
+    `flows list` stays unchanged, because "list" could be the name of a bridge. A command with --flush stays
+    unchanged too, because it deletes something.
     """
     if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
         return arguments
     has_name = len(arguments) > 1 and not arguments[1].startswith("-")
-    return arguments[1:] if has_name or command in ("events", "macs") else arguments
+    # `events` takes no name, and `macs` takes a MAC address, so their first word cannot be a name.
+    is_surely_verb = has_name or command in ("events", "macs")
+    return arguments[1:] if is_surely_verb else arguments

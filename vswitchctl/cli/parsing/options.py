@@ -64,24 +64,25 @@ def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[W
     """
     position = 0
     while position < len(arguments):
-        text = arguments[position]
-        length = 1
-        option, equals, attached = text.partition("=")
-        if text == "--":
-            yield Word("--", None, arguments[position:])
-            return
-        if not text.startswith("-") or text == "-":
-            yield Word(None, text, [text])
-        elif text.startswith("-o") and text != "-o":
-            yield Word("-o", text.removeprefix("-o").removeprefix("="), [text])
-        elif equals:
-            yield Word(option, attached, [text])
-        elif _takes_value(text, options) and position + 1 < len(arguments):
-            length = 2
-            yield Word(text, arguments[position + 1], arguments[position : position + 2])
-        else:
-            yield Word(text, None, [text])
-        position += length
+        word = _word_at(arguments, position, options)
+        yield word
+        position += len(word.typed)
+
+
+def _word_at(arguments: Sequence[str], position: int, options: dict[str, Any]) -> Word:
+    text = arguments[position]
+    if text == "--":
+        return Word(option="--", value=None, typed=arguments[position:])
+    if not text.startswith("-") or text == "-":
+        return Word(option=None, value=text, typed=[text])
+    if text.startswith("-o") and text != "-o":  # -ojson or -o=json
+        return Word(option="-o", value=text.removeprefix("-o").removeprefix("="), typed=[text])
+    if "=" in text:  # --format=json
+        option, _, value = text.partition("=")
+        return Word(option=option, value=value, typed=[text])
+    if _takes_value(text, options) and position + 1 < len(arguments):  # --format json
+        return Word(option=text, value=arguments[position + 1], typed=arguments[position : position + 2])
+    return Word(option=text, value=None, typed=[text])
 
 
 def _takes_value(option: str, options: dict[str, Any]) -> bool:
@@ -102,22 +103,27 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
     if word.option not in FORMAT_OPTIONS:
         return ""
     name = (word.value or "").lower()
-    takes_file_or_format = word.option in options and options[word.option].metavar == FILE_OR_FORMAT
-    if takes_file_or_format and ("." in name or "/" in name):
-        return ""
-    if word.option in options and not takes_file_or_format:
+    declared = options.get(word.option or "")
+    if declared is not None and declared.metavar != FILE_OR_FORMAT:
         # If the command defines `--format` without a `json` choice, treat `--format json` as `--json`.
-        choices = getattr(options[word.option].type, "choices", None)
-        return name if name in DATA_FORMATS and choices is not None and "json" not in choices else ""
+        choices = getattr(declared.type, "choices", None)
+        lacks_json_choice = choices is not None and "json" not in choices
+        return name if name in DATA_FORMATS and lacks_json_choice else ""
+    takes_file = declared is not None
+    is_file_name = "." in name or "/" in name
+    if takes_file and is_file_name:
+        return ""
     if name not in DATA_FORMATS:
-        problem = (
-            f"there is no output format '{word.value}'" if word.value else f"{word.option} needs a format"
-        )
-        remedy = f"use {word.option} json or {word.option} yaml, or omit the option to get text"
-        if takes_file_or_format and name:
-            remedy += f". To name a file, write ./{word.value}"
-        raise UserError(problem, remedy)
+        raise _unknown_format_error(word, takes_file=takes_file)
     return name
+
+
+def _unknown_format_error(word: Word, *, takes_file: bool) -> UserError:
+    problem = f"there is no output format '{word.value}'" if word.value else f"{word.option} needs a format"
+    remedy = f"use {word.option} json or {word.option} yaml, or omit the option to get text"
+    if takes_file and word.value:
+        remedy += f". To name a file, write ./{word.value}"
+    return UserError(problem, remedy)
 
 
 def command_arguments(command: Any, arguments: Sequence[str]) -> tuple[list[str], bool]:
@@ -141,7 +147,7 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> tuple[list[str]
             formats.add(data_format)
             result.append("--json")
         elif is_unknown and takes_file and word.option in FILE_OPTIONS and word.value:
-            result.append(word.value)
+            result.append(word.value)  # `apply -f FILE` becomes `apply FILE`.
         elif is_unknown and advice:
             raise UserError(f"{command.name} has no option {word.option}", advice)
         else:

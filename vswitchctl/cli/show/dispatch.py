@@ -50,6 +50,7 @@ def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, js
         run_command(ctx, plural, name, site.topology, json)
     elif name is None:
         _show_list(site, plural, json)
+    # `show topologies list` falls through to the list, unless a topology is named "list".
     elif plural == "topologies" and (name != "list" or name in applied_names(site.client)):
         print_topology(site, topology_name(site.client, name), json)
     else:
@@ -90,14 +91,21 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
     else:
-        if plural != "tokens" and (name in applied_names(site.client) or is_file(name)):
-            remedy = f"to select a topology, run: vswitchctl show {plural} --topology {name}"
-        elif noun.is_table and _is_address(name):
-            remedy = f"to list all rows, run: vswitchctl show {plural}"
-        else:
-            remedy = suggestions.remedy_for_name(noun, views, name)
-        problem = noun.no_match.format(name) or f"there is no {noun.label} named '{name}'"
-        raise NotFound(problem + suggestions.missing_hosts_text(site), remedy)
+        raise _not_found_error(site, plural, views, name)
+
+
+def _not_found_error(site: Site, plural: str, views: Sequence[Any], name: str) -> NotFound:
+    """Return the error for a name that matches none of `views`, with the most likely remedy."""
+    noun = CATALOG[plural]
+    belongs_to_topologies = plural != "tokens"
+    if belongs_to_topologies and (name in applied_names(site.client) or is_file(name)):
+        remedy = f"to select a topology, run: vswitchctl show {plural} --topology {name}"
+    elif noun.is_table and _is_address(name):
+        remedy = f"to list all rows, run: vswitchctl show {plural}"
+    else:
+        remedy = suggestions.remedy_for_name(noun, views, name)
+    problem = noun.no_match.format(name) or f"there is no {noun.label} named '{name}'"
+    return NotFound(problem + suggestions.missing_hosts_text(site), remedy)
 
 
 def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
@@ -126,6 +134,7 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
     try:
         matches = _search_all(site, word) if name is None else []
     except Unreachable:
+        # A misspelled object type can be reported even without the daemon.
         if suggestions.similar_noun(word) is None:
             raise
         raise suggestions.unknown_noun(word, name) from None
@@ -138,11 +147,17 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
     elif name is not None:
         raise suggestions.unknown_noun(word, name)
     else:
-        names = []
-        for plural in (*SEARCH_ORDER[0], *SEARCH_ORDER[1]):
-            for view in _read_if_available(site, plural):
-                names += CATALOG[plural].all_names(view)
-        raise suggestions.unknown_word(word, names)
+        raise suggestions.unknown_word(word, _names_to_suggest(site))
+
+
+def _names_to_suggest(site: Site) -> list[str]:
+    """Return the names of the main objects and the VMs, but not those of interfaces, ports and links."""
+    main_types, vm_types, *_ = SEARCH_ORDER
+    names: list[str] = []
+    for plural in (*main_types, *vm_types):
+        for view in _read_if_available(site, plural):
+            names += CATALOG[plural].all_names(view)
+    return names
 
 
 def _search_all(site: Site, name: str) -> list[Match]:
@@ -150,24 +165,34 @@ def _search_all(site: Site, name: str) -> list[Match]:
     for group in SEARCH_ORDER:
         matches = [match for plural in group for match in _search(site, plural, name)]
         if matches:
-            break
-    # If both libvirt and the topology describe a VM, show libvirt's data, which is more detailed.
-    if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
-        vms = _search(site, "vms", name)
-        vm_nodes = set[tuple[str, str]]()
-        for vm in vms:
-            for nic in vm.view.nics:
-                if Section.INTERFACES.has(nic.entity):
-                    vm_nodes.add((nic.topology, split_entity(nic.entity).node))
-                elif Section.NODES.has(nic.entity):  # A refused NIC has no interface.
-                    vm_nodes.add((nic.topology, Section.NODES.name_of(nic.entity)))
-        others = [
-            match
-            for match in matches
-            if match.plural != "nodes" or (match.view.topology, match.view.name) not in vm_nodes
-        ]
-        return [*others, *vms]
-    return matches
+            return _prefer_libvirt_vms(site, name, matches)
+    return []
+
+
+def _prefer_libvirt_vms(site: Site, name: str, matches: list[Match]) -> list[Match]:
+    """Replace each VM node in `matches` with libvirt's more detailed view of that VM, if there is one."""
+    if not any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
+        return matches
+    vms = _search(site, "vms", name)
+    vm_nodes = _nodes_of_vms(vms)
+    others = [
+        match
+        for match in matches
+        if match.plural != "nodes" or (match.view.topology, match.view.name) not in vm_nodes
+    ]
+    return [*others, *vms]
+
+
+def _nodes_of_vms(vms: Sequence[Match]) -> set[tuple[str, str]]:
+    """Return the topology and the name of each node to which a NIC of the VMs belongs."""
+    nodes = set[tuple[str, str]]()
+    for vm in vms:
+        for nic in vm.view.nics:
+            if Section.INTERFACES.has(nic.entity):
+                nodes.add((nic.topology, split_entity(nic.entity).node))
+            elif Section.NODES.has(nic.entity):  # A refused NIC has no interface.
+                nodes.add((nic.topology, Section.NODES.name_of(nic.entity)))
+    return nodes
 
 
 def _search(site: Site, plural: str, name: str) -> list[Match]:

@@ -97,7 +97,8 @@ def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4
 
     If possible, the subnet overlaps neither the host's subnets nor the subnets in `taken`.
     """
-    return next(_unused_subnets(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
+    unused = _unused_subnets(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)])
+    return next(unused, EXAMPLE_SUBNETS[-1])
 
 
 def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) -> list[IPv4Network]:
@@ -106,6 +107,7 @@ def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) 
     The chosen subnets do not overlap the host's subnets, the host's routes or the subnets in `taken`.
     """
     candidates = chain(
+        # Try 10.1.0.0/24, 10.2.0.0/24 and so on, and then every /24 of the other two private ranges.
         (IPv4Network(f"10.{number}.0.0/24") for number in range(1, 256)),
         *(private.subnets(new_prefix=24) for private in PRIVATE_RANGES[1:]),
         # A VPN may occupy all private ranges, so try the carrier-grade NAT range (RFC 6598) last.
@@ -130,14 +132,14 @@ def _host_subnets(host: HostNetwork) -> list[IPv4Network]:
 
 
 def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None:
+    """Return the outside subnet that the command-line options imply, or None if they give no address."""
     if request.outside_address is not None and request.outside_prefix is not None:
         return IPv4Interface((request.outside_address, request.outside_prefix)).network
     address = request.outside_address or request.next_hop
     if address is None:
         return None
-    subnet = next(
-        (host_address.network for host_address in host.addresses if address in host_address.network), None
-    )
+    host_subnets = (host_address.network for host_address in host.addresses)
+    subnet = next((candidate for candidate in host_subnets if address in candidate), None)
     if subnet is None or subnet.prefixlen == 32:
         raise UserError(
             (
@@ -153,12 +155,15 @@ def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
     """Return an IPv4 subnet of a network device. Prefer a subnet that has a default gateway."""
     interface = host.interface(device)
     subnets = [address.network for address in interface.addresses] if interface is not None else []
-    subnets.sort(key=lambda subnet: _router_in(subnet, host) is None)
     # A /31 or a /32 has no free address for the router.
-    return next((subnet for subnet in subnets if subnet.prefixlen < 31), None)
+    usable = [subnet for subnet in subnets if subnet.prefixlen < 31]
+    for subnet in usable:
+        if _default_gateway_in(subnet, host) is not None:
+            return subnet
+    return usable[0] if usable else None
 
 
-def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
+def _default_gateway_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
     for route in host.default_routes:
         if route.next_hop is not None and route.next_hop in subnet:
             return route.next_hop
@@ -171,7 +176,7 @@ def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | Non
     Use the host's default gateway if it is in the subnet. Otherwise, if the subnet is on a Linux bridge such
     as virbr0, assume that the host itself is the gateway.
     """
-    router = _router_in(subnet, host)
+    router = _default_gateway_in(subnet, host)
     if router is not None:
         return router
     for interface in host.interfaces:
@@ -187,7 +192,8 @@ def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork
 
     Return None if the subnet is public or seems to be full.
     """
-    if not any(map(subnet.subnet_of, (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))):
+    is_public = not any(subnet.subnet_of(block) for block in (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))
+    if is_public:
         return None
     used = {next_hop, *host.neighbours, *(address.ip for address in host.addresses)}
     used.update(route.next_hop for route in host.routes if route.next_hop is not None)

@@ -79,7 +79,8 @@ def _comment(text: str, indent: int = 0) -> list[str]:
     return [prefix + line for line in lines]
 
 
-def _check(text: str, indent: int = 0) -> list[str]:
+def _check_comment(text: str, indent: int = 0) -> list[str]:
+    """Return a comment that asks the user to check a value, or no lines if `text` is empty."""
     return _comment(f"CHECK: {text}", indent) if text else []
 
 
@@ -104,23 +105,27 @@ def _hosts(proposal: Proposal) -> Iterator[str]:
     addresses = proposal.hosts.addresses
     if request.template is Template.TRUNK:
         yield "# To add a host to the topology, add the host's name to the list below."
-        yield from _check(proposal.hosts.check)
+        yield from _check_comment(proposal.hosts.check)
         yield f"hosts: [{', '.join(map(_quote, addresses))}]"
     elif request.template is Template.OVERLAY:
         yield from _comment(
             "These addresses are the tunnel endpoints of the hosts. A host without the openvswitch "
             "kernel module also needs 'underlay: DEVICE', which names the device that has the address."
         )
-        yield from _check(proposal.hosts.check)
+        yield from _check_comment(proposal.hosts.check)
         yield "hosts:"
         underlay = f", underlay: {_quote(request.underlay)}" if request.underlay else ""
         for name, address in addresses.items():
-            value = _quote(address) if ":" in address else address
+            is_ipv6 = ":" in address
+            value = _quote(address) if is_ipv6 else address
             yield f"  {_quote(name)}: {{address: {value}{underlay}}}"
 
 
 def _mtu_setting(proposal: Proposal) -> dict[str, str]:
-    """Return the key `mtu` with its comment, so that the MTU does not drop when VMs join on a second host."""
+    """Map an overlay network's `mtu` line to its comment. The other templates have no such line.
+
+    The file states the MTU, because it would otherwise drop once VMs on a second host need a tunnel.
+    """
     if proposal.request.template is not Template.OVERLAY:
         return {}
     overhead = max(
@@ -133,7 +138,7 @@ def _networks(proposal: Proposal) -> Iterator[str]:
     yield "networks:"
     for position, name in enumerate(network_names(proposal.request.template)):
         subnet = proposal.subnets[position]
-        settings = {
+        comment_by_setting = {
             f"subnets: [{subnet}]": "",
             f"gateway: {subnet[1]}": "",
             **_mtu_setting(proposal),
@@ -142,8 +147,16 @@ def _networks(proposal: Proposal) -> Iterator[str]:
             f"portgroups: {{default: {{acls: {name}}}}}": "This ACL applies to every VM in the network.",
         }
         yield f"  {name}:"
-        for setting, comment in settings.items():
-            yield f"    {setting:<38}# {comment}" if comment and position == 0 else f"    {setting}"
+        for setting, comment in comment_by_setting.items():
+            # All networks have the same settings, so only the first network explains them.
+            if comment and position == 0:
+                yield f"    {setting:<38}# {comment}"
+            else:
+                yield f"    {setting}"
+    yield from _outside_network(proposal)
+
+
+def _outside_network(proposal: Proposal) -> Iterator[str]:
     outside = proposal.outside
     if outside is not None:
         yield (
@@ -151,9 +164,9 @@ def _networks(proposal: Proposal) -> Iterator[str]:
             "address on that LAN."
         )
         yield "  outside:"
-        yield from _check(outside.subnet_check, 4)
+        yield from _check_comment(outside.subnet_check, indent=4)
         yield f"    subnets: [{outside.address.network}]"
-        yield from _check(outside.address_check, 4)
+        yield from _check_comment(outside.address_check, indent=4)
         yield f"    gateway: {outside.address.ip}"
 
 
@@ -164,7 +177,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
     yield f"    networks: [{', '.join(networks)}]"
     outside = proposal.outside
     if outside is None:
-        yield from _check(proposal.no_uplink_check, 4)
+        yield from _check_comment(proposal.no_uplink_check, indent=4)
         if proposal.through_host:
             yield "    # The VMs reach the outside behind the address of this host."
             yield "    through_host: true"
@@ -173,7 +186,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
     yield "    outside: outside"
     yield "    # The VMs share this NAT address. If you change the outside gateway, change this address too."
     yield f"    nat: {outside.address.ip}"
-    yield from _check(outside.next_hop_check, 4)
+    yield from _check_comment(outside.next_hop_check, indent=4)
     yield f"    routes: [{{to: default, via: {outside.next_hop}}}]"
     yield from _forward_example(networks[0], "the NAT address")
 
@@ -190,7 +203,7 @@ def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterato
         return
     yield f"  {name}:"
     yield f"    kind: {kind}"
-    yield from _check(uplink.check, 4)
+    yield from _check_comment(uplink.check, indent=4)
     yield f"    interface: {_quote(uplink.device)}"
     if uplink.shared:
         yield "    shared_with_host: true"
@@ -209,10 +222,10 @@ def _single_host_nodes(proposal: Proposal) -> Iterator[str]:
 
 
 def _site_nodes(proposal: Proposal) -> Iterator[str]:
-    yield ("# If a node has 'hosts: all', every host gets a bridge that is linked to that node.")
+    yield "# If a node has 'hosts: all', every host gets a bridge that is linked to that node."
     yield "nodes:"
     if proposal.request.template is Template.TRUNK:
-        vlans = (*_check(VLANS_CHECK), "trunk: {outside: 100, web: 101, db: 102}")
+        vlans = (*_check_comment(VLANS_CHECK), "trunk: {outside: 100, web: 101, db: 102}")
         yield from _uplink(proposal, "rack", "lan", *vlans, "hosts: all")
     else:
         yield "  # VXLAN tunnels carry the networks between the hosts."

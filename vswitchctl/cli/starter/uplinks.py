@@ -53,9 +53,10 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    free.sort(key=_rank)
-    if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
-        return _build_choice(free[0], request.template, host, proposed=True)
+    best_free = min(free, key=_rank, default=None)
+    # The NAT template passes over a free device that is down, and shares the host's main NIC instead.
+    if best_free is not None and (best_free.state is LinkState.UP or request.template is not Template.NAT):
+        return _build_choice(best_free, request.template, host, proposed=True)
     # In an overlay, the tunnels need the host's main NIC, so do not offer it as the uplink.
     if request.template is Template.OVERLAY:
         return None
@@ -114,14 +115,17 @@ def _reason_unusable(interface: HostInterface, host: HostNetwork) -> str:  # noq
 
 
 def _is_free(interface: HostInterface, template: Template, host: HostNetwork) -> bool:
+    """Return whether the uplink could have the device to itself."""
     if host.uses(interface) or interface.upper_kinds or interface.kind == "bridge":
         return False
     if interface.kind == "vlan" and template is Template.TRUNK:
         return False
+    # A veth whose peer is on this host leads to a LAN only if the peer is in a Linux bridge.
     return not interface.peer or bool(_bridge_behind(interface, host))
 
 
 def _can_share_trunk(interface: HostInterface) -> bool:
+    """Return whether a trunk can share the host's device, which must have no DHCP lease and no VLANs."""
     return not interface.leased and not interface.upper_kinds and interface.kind not in ("bridge", "vlan")
 
 
@@ -153,18 +157,29 @@ def _check_requested_device(name: str, template: Template, host: HostNetwork) ->
 def _build_choice(
     interface: HostInterface, template: Template, host: HostNetwork, *, proposed: bool
 ) -> UplinkChoice:
+    if host.uses(interface) or interface.kind == "bridge":
+        return _shared_choice(interface, template)
+    return _dedicated_choice(interface, host, proposed=proposed)
+
+
+def _dedicated_choice(interface: HostInterface, host: HostNetwork, *, proposed: bool) -> UplinkChoice:
+    """Describe an uplink that the host does not use. `proposed` is false if the user named the device."""
     name = interface.name
-    if not host.uses(interface) and interface.kind != "bridge":
-        bridge = _bridge_behind(interface, host)
-        checks = []
-        if proposed and not bridge:
-            checks.append(
-                f"The host does not use the device {name}. Check that the device is connected to the "
-                "right network."
-            )
-        if interface.state is not LinkState.UP:
-            checks.append(f"The device {name} is down or has no carrier.")
-        return UplinkChoice(name, lan_device=bridge, check=" ".join(checks))
+    bridge = _bridge_behind(interface, host)
+    checks = []
+    if proposed and not bridge:
+        checks.append(
+            f"The host does not use the device {name}. Check that the device is connected to the "
+            "right network."
+        )
+    if interface.state is not LinkState.UP:
+        checks.append(f"The device {name} is down or has no carrier.")
+    return UplinkChoice(name, lan_device=bridge, check=" ".join(checks))
+
+
+def _shared_choice(interface: HostInterface, template: Template) -> UplinkChoice:
+    """Describe an uplink that also carries the host's own traffic."""
+    name = interface.name
     userspace = template is Template.NAT and (interface.leased or interface.kind == "bridge")
     if userspace:
         check = (
