@@ -39,22 +39,29 @@ def set_link_dns(index: int, dns: LinkDns) -> None:
     The domain is not a search domain, and LLMNR and mDNS are off, so an endpoint cannot claim a short name
     that the host uses for another machine.
     """
-    for setting, *values in (
-        ("default-route", "false"),
-        ("llmnr", "no"),
-        ("mdns", "no"),
-        ("domain", f"~{dns.domain}" if dns.servers else ""),
-        ("dns", *(dns.servers or ("",))),
-    ):
-        _resolvectl(setting, str(index), *values)
+    link = str(index)
+    _resolvectl("default-route", link, "false")
+    _resolvectl("llmnr", link, "no")
+    _resolvectl("mdns", link, "no")
+    if dns.servers:
+        _resolvectl("domain", link, f"~{dns.domain}")  # With "~", the domain only routes queries.
+        _resolvectl("dns", link, *dns.servers)
+    else:  # An empty argument clears a setting.
+        _resolvectl("domain", link, "")
+        _resolvectl("dns", link, "")
 
 
 def read_link_dns(index: int) -> LinkDns:
     """Return the servers and the domain that a device has now. Raises ApplyError."""
-    # The output has the form 'Link 7 (office): 10.0.0.2 fd00::2'.
-    servers = _resolvectl("dns", str(index)).partition("):")[2].split()
-    domains = _resolvectl("domain", str(index)).partition("):")[2].split()
+    servers = _read_setting("dns", index)
+    domains = _read_setting("domain", index)
     return LinkDns(tuple(servers), " ".join(domain.removeprefix("~") for domain in domains))
+
+
+def _read_setting(setting: str, index: int) -> list[str]:
+    # The output has the form 'Link 7 (office): 10.0.0.2 fd00::2'.
+    _, _, values = _resolvectl(setting, str(index)).partition("):")
+    return values.split()
 
 
 def _resolvectl(*arguments: str) -> str:

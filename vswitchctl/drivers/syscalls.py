@@ -26,6 +26,9 @@ HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPI
 _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_PIDFD_OPEN = 434
 
+_NO_FLAGS = 0
+_NO_SIGINFO = 0
+
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
@@ -64,7 +67,7 @@ def pidfd_open(pid: int) -> int:
     """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    return _syscall("pidfd_open", _SYS_PIDFD_OPEN, pid, 0)
+    return _syscall("pidfd_open", _SYS_PIDFD_OPEN, pid, _NO_FLAGS)
 
 
 def pidfd_send_signal(descriptor: int, signal_number: int) -> None:
@@ -72,8 +75,10 @@ def pidfd_send_signal(descriptor: int, signal_number: int) -> None:
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(descriptor, signal_number)
     else:
-        _syscall("pidfd_send_signal", _SYS_PIDFD_SEND_SIGNAL, descriptor, signal_number, 0, 0)
+        _syscall(
+            "pidfd_send_signal", _SYS_PIDFD_SEND_SIGNAL, descriptor, signal_number, _NO_SIGINFO, _NO_FLAGS
+        )
 
 
-def _syscall(name: str, *numbers: int) -> int:
-    return check_result(LIBC.syscall(*map(ctypes.c_long, numbers)), name)
+def _syscall(name: str, number: int, *arguments: int) -> int:
+    return check_result(LIBC.syscall(ctypes.c_long(number), *map(ctypes.c_long, arguments)), name)

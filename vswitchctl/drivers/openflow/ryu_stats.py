@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from struct import Struct
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 from os_ken.lib import ofctl_v1_3, ofctl_v1_4
 from os_ken.lib.ofctl_utils import str_to_int
@@ -46,7 +46,9 @@ _FLOW_KEYS = (
     "flags", "cookie", "packet_count", "byte_count",
 )  # fmt: skip
 _FLOW_REQUEST = Struct(">HH4xB3xII4xQQ")
+"""The multipart type and flags, followed by ofp_flow_stats_request up to its match."""
 _TLV = Struct(">HH")
+"""The type and the length with which a match, an instruction and an action begin."""
 
 
 class _Datapath:
@@ -82,29 +84,37 @@ class _Datapath:
         done.set()
 
 
+class _Reader(NamedTuple):
+    """An `ofctl` function, and how many numbers (of a port, a queue, a meter or a group) it takes."""
+
+    function: Callable[..., Any]
+    max_numbers: int = 0
+
+
 _SAME_LAYOUT = {
-    "desc": (ofctl_v1_3.get_desc_stats, 0),
-    "table": (ofctl_v1_3.get_table_stats, 0),
-    "tablefeatures": (ofctl_v1_3.get_table_features, 0),
-    "meter": (ofctl_v1_3.get_meter_stats, 1),
-    "meterconfig": (ofctl_v1_3.get_meter_config, 1),
-    "meterfeatures": (ofctl_v1_3.get_meter_features, 0),
-    "group": (ofctl_v1_3.get_group_stats, 1),
-    "groupdesc": (ofctl_v1_3.get_group_desc, 0),
-    "groupfeatures": (ofctl_v1_3.get_group_features, 0),
-    "role": (ofctl_v1_3.get_role, 0),
+    "desc": _Reader(ofctl_v1_3.get_desc_stats),
+    "table": _Reader(ofctl_v1_3.get_table_stats),
+    "tablefeatures": _Reader(ofctl_v1_3.get_table_features),
+    "meter": _Reader(ofctl_v1_3.get_meter_stats, max_numbers=1),
+    "meterconfig": _Reader(ofctl_v1_3.get_meter_config, max_numbers=1),
+    "meterfeatures": _Reader(ofctl_v1_3.get_meter_features),
+    "group": _Reader(ofctl_v1_3.get_group_stats, max_numbers=1),
+    "groupdesc": _Reader(ofctl_v1_3.get_group_desc),
+    "groupfeatures": _Reader(ofctl_v1_3.get_group_features),
+    "role": _Reader(ofctl_v1_3.get_role),
 }
-"""The function for each kind whose layout is the same in both versions, and how many numbers it takes."""
+"""The kinds of statistics whose layout is the same in both versions."""
 
 _WITH_PROPERTIES = {
-    "port": (ofctl_v1_4.get_port_stats, 1),
-    "portdesc": (ofctl_v1_4.get_port_desc, 0),
-    "queue": (ofctl_v1_4.get_queue_stats, 2),
-    "queueconfig": (ofctl_v1_4.get_queue_desc, 1),
+    "port": _Reader(ofctl_v1_4.get_port_stats, max_numbers=1),
+    "portdesc": _Reader(ofctl_v1_4.get_port_desc),
+    "queue": _Reader(ofctl_v1_4.get_queue_stats, max_numbers=2),
+    "queueconfig": _Reader(ofctl_v1_4.get_queue_desc, max_numbers=1),
 }
+"""The kinds of statistics that must be parsed as version 1.4, and then converted."""
 
 _SELECTED_AFTERWARDS = {"groupdesc": "group_id", "portdesc": "port_no"}
-"""Only OpenFlow 1.5 can request one of these entries by its number."""
+"""The kinds that are read completely and then filtered by a key, as only OpenFlow 1.5 can select an entry."""
 
 
 def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> Any:
@@ -184,25 +194,33 @@ class FlowSelection:
 
     def flows(self, channel: Channel) -> Iterator[Entry]:
         """Read the flows at once, and return an iterator that converts them without the channel."""
-        table, cookie, mask = self._whole
-        counts = count_flows(channel, REPLY_TIMEOUT)
-        wanted = []
-        for part in portions(counts) if table == ofp.OFPTT_ALL else split_tables(counts, [table]):
-            # Skip a portion if it requires another value than the filter in some bit of the cookie.
-            conflicting_bits = (part.cookie ^ cookie) & part.mask & mask
-            if not conflicting_bits:
-                wanted.append(Portion(part.table, part.cookie | cookie, part.mask | mask))
+        wanted = self._select_portions(channel)
         try:
             bodies = list(request_portions(channel, wanted, REPLY_TIMEOUT, self._request))
         except ApplyError as error:
             raise UserError(error.message, "give each field its prerequisites, such as eth_type") from error
         return self._convert(bodies)
 
+    def _select_portions(self, channel: Channel) -> list[Portion]:
+        """Divide the bridge's flows into portions, and narrow each one to the filter's table and cookie."""
+        table, cookie, mask = self._whole
+        counts = count_flows(channel, REPLY_TIMEOUT)
+        candidates = portions(counts) if table == ofp.OFPTT_ALL else split_tables(counts, [table])
+        wanted = []
+        for part in candidates:
+            # Skip a portion if it requires another value than the filter in some bit of the cookie.
+            conflicting_bits = (part.cookie ^ cookie) & part.mask & mask
+            if not conflicting_bits:
+                wanted.append(Portion(part.table, part.cookie | cookie, part.mask | mask))
+        return wanted
+
     def _convert(self, bodies: list[bytes]) -> Iterator[Entry]:
         for body in bodies:
             for start, end, (*values, match_length) in records(body, _FLOW, "ofp_flow_stats"):
                 flow = dict(zip(_FLOW_KEYS, values, strict=True))
                 if self._priority < 0 or flow["priority"] == self._priority:
+                    # `_FLOW` ends with the header of the match, which `match_length` includes.
+                    # The instructions follow the match, at the next multiple of 8 bytes.
                     match_start = start + _FLOW.size - _TLV.size
                     flow["match"] = _match(body[start + _FLOW.size : match_start + match_length])
                     padded_length = (match_length + 7) // 8 * 8

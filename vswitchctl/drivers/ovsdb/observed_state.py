@@ -154,54 +154,59 @@ def _printable(text: str) -> str:
     return "".join(character if character.isprintable() else "?" for character in " ".join(text.split()))
 
 
-def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
+def _parse_port_spec(row: Any, interfaces: list[Any], owner: Owner) -> OvsPortSpec:
+    """Return the settings of a managed port. Their `drift` describes deviations that have no field."""
     first = interfaces[0]
-    ofport = max((optional_value(interface.ofport) or 0 for interface in interfaces), default=0)
-    error = "; ".join(
-        filter(None, (_printable(optional_value(interface.error) or "") for interface in interfaces))
+    options = first.options
+    spec = OvsPortSpec(
+        owner,
+        first.type,
+        options.get("peer"),
+        vif=parse_vif(first.external_ids),
+        tunnel=parse_tunnel(options),
+        queues=parse_queues(row, owner),
+        heartbeat=optional_value(first.cfm_mpid),
+        bond=parse_bond(row, interfaces),
     )
-    spec = None
-    owner = row_owner(row)
-    vlan = ""
-    if owner is None:
-        vlan = format_vlan_settings(row)
-    else:
-        options = first.options
-        spec = OvsPortSpec(
-            owner,
-            first.type,
-            options.get("peer"),
-            vif=parse_vif(first.external_ids),
-            tunnel=parse_tunnel(options),
-            queues=parse_queues(row, owner),
-            heartbeat=optional_value(first.cfm_mpid),
-            bond=parse_bond(row, interfaces),
-        )
-        drift = ", ".join(_port_drift(row, interfaces, spec))
-        if drift:
-            spec = replace(spec, drift=drift)
-    names = tuple(interface.name for interface in interfaces)
+    drift = ", ".join(_port_drift(row, interfaces, spec))
+    return replace(spec, drift=drift) if drift else spec
+
+
+def _port_number(interfaces: list[Any]) -> int | None:
+    """Return the highest OpenFlow port number of the interfaces, if any. A failed interface has -1."""
+    highest = max((optional_value(interface.ofport) or 0 for interface in interfaces), default=0)
+    return highest if highest > 0 else None
+
+
+def _join_errors(interfaces: list[Any]) -> str:
+    errors = (_printable(optional_value(interface.error) or "") for interface in interfaces)
+    return "; ".join(filter(None, errors))
+
+
+def _foreign_qos_type(row: Any) -> str | None:
     qos = optional_value(row.qos)
-    foreign_qos = qos.type if qos is not None and row_owner(qos) is None else None
-    number = ofport if ofport > 0 else None
+    return qos.type if qos is not None and row_owner(qos) is None else None
+
+
+def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
+    first = interfaces[0]  # Only a bond has more than one interface.
+    owner = row_owner(row)
+    spec = None if owner is None else _parse_port_spec(row, interfaces, owner)
     bond = None if spec is None or spec.bond is None else bond_state(row, interfaces, spec.bond)
-    heard = frozenset(first.cfm_remote_mpids) if first.cfm_mpid else None
-    down = tunnel_down(first.bfd_status)
-    if spec is not None and not spec.type and spec.vif is None:
-        down = link_down_status(interfaces)
-    requested = optional_value(first.ofport_request) or 0
+    is_host_device = spec is not None and not spec.type and spec.vif is None
+    down = link_down_status(interfaces) if is_host_device else tunnel_down(first.bfd_status)
     return PortRow(
         name=row.name,
         spec=spec,
-        ofport=number,
-        error=error,
-        interfaces=names,
-        foreign_qos=foreign_qos,
-        vlan=vlan,
+        ofport=_port_number(interfaces),
+        error=_join_errors(interfaces),
+        interfaces=tuple(interface.name for interface in interfaces),
+        foreign_qos=_foreign_qos_type(row),
+        vlan=format_vlan_settings(row) if owner is None else "",
         down=down,
-        heard=heard,
+        heard=frozenset(first.cfm_remote_mpids) if first.cfm_mpid else None,
         bond=bond,
-        requested=requested,
+        requested=optional_value(first.ofport_request) or 0,
     )
 
 
@@ -252,16 +257,19 @@ class _SnapshotBuilder:
             if bridge.spec is not None:
                 self.foreign.append(Foreign("port", port.name, f"on bridge {bridge.name}"))
         if bridge.spec is not None:
-            if port.ofport is not None:
-                self.ofports[key] = port.ofport
-            if port.error:
-                self.errors[key] = port.error
-            if port.down is not None:
-                self.down[key] = port.down
-            if port.heard is not None:
-                self.heard[key] = port.heard
-            if port.bond is not None:
-                self.bonds[key] = port.bond
+            self._add_port_status(key, port)
+
+    def _add_port_status(self, key: PortKey, port: PortRow) -> None:
+        if port.ofport is not None:
+            self.ofports[key] = port.ofport
+        if port.error:
+            self.errors[key] = port.error
+        if port.down is not None:
+            self.down[key] = port.down
+        if port.heard is not None:
+            self.heard[key] = port.heard
+        if port.bond is not None:
+            self.bonds[key] = port.bond
 
 
 class RowReader:
@@ -281,7 +289,8 @@ class RowReader:
     def forget(self, uuid: UUID) -> None:
         """Invalidate the cached bridges and ports that were parsed from the row with this UUID."""
         # The UUID may be that of a bridge, or that of its Controller row.
-        self._bridges.pop(self._bridge_of_controller.pop(uuid, uuid), None)
+        bridge_uuid = self._bridge_of_controller.pop(uuid, uuid)
+        self._bridges.pop(bridge_uuid, None)
         self._ports.pop(uuid, None)
         for port_uuid in self._ports_of_qos_row.pop(uuid, ()):
             self._ports.pop(port_uuid, None)
@@ -300,7 +309,7 @@ class RowReader:
                 self._bridge_of_controller |= {controller.uuid: row.uuid for controller in row.controller}
             draft.add_bridge(row, bridge)
             for port_row in row.ports:
-                port = self._ports.get(port_row.uuid) or self._parse(port_row)
+                port = self._ports.get(port_row.uuid) or self._parse_and_cache_port(port_row)
                 if port is not None:
                     draft.add_port(port_row, port, row, bridge)
         root = next(iter(tables["Open_vSwitch"].rows.values()), None)
@@ -315,7 +324,7 @@ class RowReader:
             system_datapath=_uses_kernel_datapath(tables["Bridge"].rows.values()),
         )
 
-    def _parse(self, row: Any) -> PortRow | None:
+    def _parse_and_cache_port(self, row: Any) -> PortRow | None:
         interfaces = row.interfaces
         if not interfaces:
             return None  # Skip the port until its Interface rows have arrived after a reconnect.
@@ -376,14 +385,16 @@ def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -
     }
     ports = {key: spec for key, spec in observed.owned.ports.items() if spec.owner.topology in topologies}
     other_bridges = observed.owned.bridges.keys() - bridges.keys()
+    # The names of other topologies stay in use, but without an owner.
+    names = dict(observed.names)
+    for name, owner in observed.names.items():
+        if owner is not None and owner.topology not in topologies:
+            names[name] = None
     return replace(
         observed,
         owned=OvsState(bridges, ports),
         ofports={key: number for key, number in observed.ofports.items() if key.bridge in bridges},
         errors={key: text for key, text in observed.errors.items() if key.bridge in bridges},
-        names={
-            name: owner if owner is not None and owner.topology in topologies else None
-            for name, owner in observed.names.items()
-        },
+        names=names,
         foreign=(*observed.foreign, *(Foreign("bridge", name) for name in sorted(other_bridges))),
     )

@@ -28,9 +28,11 @@ class DeletePortCommand(ChangeCommand):
     """
 
     def write(self, rows: RowIndex, key: PortKey) -> None:
-        if key.name not in rows.ports or rows.ports[key.name][1] is not rows.bridges.get(key.bridge):
+        if key.name not in rows.ports:
             return
         row, bridge = rows.ports[key.name]
+        if bridge is not rows.bridges.get(key.bridge):
+            return
         self.require_owned(row, f"port '{key.name}'")
         remaining = {
             name: bridge_row
@@ -67,21 +69,13 @@ class SetPortCommand(ChangeCommand):
                 "wait until the daemon has removed the port from the other bridge and moved it",
             )
         _require_own_qos(row, spec)
+        # Remove any VLAN settings, because a managed port must have none.
         row.tag = []
         row.trunks = []
         row.vlan_mode = []
         rows.qos.set_qos(row, bridge, spec)
         row.external_ids = {**row.external_ids, OWNER_KEY: spec.owner.text}
-        existing = {interface.name: interface for interface in row.interfaces}
-        interfaces = []
-        for name in interface_names(key, spec):
-            if name in existing:
-                existing[name].verify("external_ids")
-            elif name != key.name:
-                rows.require_free(name)
-            interfaces.append(existing.get(name) or rows.insert_interface(name))
-        if {interface.uuid for interface in row.interfaces} != {interface.uuid for interface in interfaces}:
-            row.interfaces = interfaces
+        interfaces = _replace_interfaces(rows, row, key, spec)
         set_bond(row, spec.bond)
         if spec.number:
             interfaces[0].ofport_request = [spec.number]
@@ -143,6 +137,21 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
     rows.ports[key.name] = (row, bridge)
 
 
+def _replace_interfaces(rows: RowIndex, port: Any, key: PortKey, spec: OvsPortSpec) -> list[Any]:
+    """Give a Port row exactly the interfaces that `spec` names, and return them. Existing rows are reused."""
+    existing = {interface.name: interface for interface in port.interfaces}
+    interfaces = []
+    for name in interface_names(key, spec):
+        if name in existing:
+            existing[name].verify("external_ids")
+        elif name != key.name:
+            rows.require_free(name)
+        interfaces.append(existing.get(name) or rows.insert_interface(name))
+    if {interface.uuid for interface in port.interfaces} != {interface.uuid for interface in interfaces}:
+        port.interfaces = interfaces
+    return interfaces
+
+
 def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
     """Raise Conflict if a port needs queues, but already has a QoS row that another program created."""
     qos = optional_value(row.qos)
@@ -160,7 +169,7 @@ def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
 def _set_interface(row: Any, spec: OvsPortSpec, *, new: bool = False) -> None:
     """Write a port's settings to its Interface row. Pass `new=True` for a newly inserted row."""
     for column, value in (("type", spec.type), ("options", port_options(spec))):
-        if value or not new:
+        if value or not new:  # The columns of a new row are empty already.
             setattr(row, column, value)
     if spec.tunnel is not None:
         row.bfd = BFD

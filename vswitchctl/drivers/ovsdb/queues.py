@@ -19,7 +19,7 @@ def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
     """Return the QoS settings and queues of all ports on the given bridges. Raises Unreachable."""
     tables = select(remote, "Open_vSwitch", COLUMNS)
     ports = {row["_uuid"]: row for row in tables["Port"]}
-    qos = {row["_uuid"]: row for row in tables["QoS"]}
+    qos_rows = {row["_uuid"]: row for row in tables["QoS"]}
     queues = {row["_uuid"]: row for row in tables["Queue"]}
     found: list[PortQueue] = []
     for bridge in tables["Bridge"]:
@@ -28,18 +28,21 @@ def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
         bridge_ports = [ports[uuid] for uuid in as_list(bridge["ports"]) if uuid in ports]
         for port in bridge_ports:
             for qos_id in as_list(port["qos"]):
-                if qos_id in qos:
-                    found += _port_queues(PortKey(bridge["name"], port["name"]), qos[qos_id], queues)
+                if qos_id in qos_rows:
+                    found += _port_queues(PortKey(bridge["name"], port["name"]), qos_rows[qos_id], queues)
     return tuple(found)
 
 
 def _port_queues(port: PortKey, qos: Row, queues: dict[str, Row]) -> Iterator[PortQueue]:
+    """Yield an entry for each queue of a port's QoS row. `queues` has all Queue rows by their UUID."""
     is_owned = parse_owner(qos["external_ids"].get(OWNER_KEY, "")) is not None
     # The entry without a queue number describes the QoS row itself.
     if qos["other_config"] or not qos["queues"]:
-        yield PortQueue(port, qos["type"], is_owned, None, qos["other_config"])
+        yield PortQueue(port, qos["type"], ours=is_owned, config=qos["other_config"])
     for number, uuid in sorted(qos["queues"].items()):
         if uuid in queues:
             queue = queues[uuid]
             owner = parse_owner(queue["external_ids"].get(OWNER_KEY, ""))
-            yield PortQueue(port, qos["type"], is_owned, number, queue["other_config"], owner)
+            yield PortQueue(
+                port, qos["type"], ours=is_owned, number=number, config=queue["other_config"], owner=owner
+            )

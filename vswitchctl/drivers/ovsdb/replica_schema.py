@@ -5,19 +5,20 @@ from __future__ import annotations
 from typing import Any, Final
 
 _STRING: Final = {"type": "string"}
-_OPTIONAL: Final = {"type": {"key": "string", "min": 0, "max": 1}}
-_MAP: Final = {"type": {"key": "string", "value": "string", "min": 0, "max": "unlimited"}}
+_OPTIONAL_STRING: Final = {"type": {"key": "string", "min": 0, "max": 1}}
+_QUEUE_NUMBER: Final = {"type": "integer", "minInteger": 0, "maxInteger": 4294967295}
+_STRING_MAP: Final = {"type": {"key": "string", "value": "string", "min": 0, "max": "unlimited"}}
 
 
-def _set(key: object, least: int = 0, most: int | str = "unlimited") -> dict[str, Any]:
-    return {"type": {"key": key, "min": least, "max": most}}
+def _set(key: object, min_size: int = 0, max_size: int | str = "unlimited") -> dict[str, Any]:
+    return {"type": {"key": key, "min": min_size, "max": max_size}}
 
 
-def _references(table: str, least: int = 0, most: int | str = "unlimited") -> dict[str, Any]:
-    return _set({"type": "uuid", "refTable": table}, least, most)
+def _references(table: str, min_size: int = 0, max_size: int | str = "unlimited") -> dict[str, Any]:
+    return _set({"type": "uuid", "refTable": table}, min_size, max_size)
 
 
-def _map(key: str, value: object) -> dict[str, Any]:
+def _map(key: object, value: object) -> dict[str, Any]:
     return {"type": {"key": key, "value": value, "min": 0, "max": "unlimited"}}
 
 
@@ -32,54 +33,51 @@ SCHEMA: Final[dict[str, Any]] = {
             "bridges": _references("Bridge"),
             **_columns_of_type({"type": "integer"}, "next_cfg", "cur_cfg"),
             "datapath_types": _set("string"),
-            "ovs_version": _OPTIONAL,
+            "ovs_version": _OPTIONAL_STRING,
         },
         "Bridge": {
             **_columns_of_type(_STRING, "name", "datapath_type"),
-            **_columns_of_type(_OPTIONAL, "datapath_id", "fail_mode"),
+            **_columns_of_type(_OPTIONAL_STRING, "datapath_id", "fail_mode"),
             "controller": _references("Controller"),
-            "sflow": _references("sFlow", most=1),
+            "sflow": _references("sFlow", max_size=1),
             "protocols": _set("string"),
             **_columns_of_type({"type": "boolean"}, "stp_enable", "rstp_enable", "mcast_snooping_enable"),
-            **_columns_of_type(_MAP, "other_config", "external_ids"),
+            **_columns_of_type(_STRING_MAP, "other_config", "external_ids"),
             "ports": _references("Port"),
         },
-        "Controller": {"target": _STRING, "max_backoff": _set("integer", most=1), "external_ids": _MAP},
+        "Controller": {
+            "target": _STRING,
+            "max_backoff": _set("integer", max_size=1),
+            "external_ids": _STRING_MAP,
+        },
         "Port": {
             "name": _STRING,
-            "interfaces": _references("Interface", least=1),
-            "tag": _set("integer", most=1),
-            "trunks": _set("integer", most=4096),
-            **_columns_of_type(_OPTIONAL, "vlan_mode", "bond_mode", "lacp", "bond_active_slave"),
-            "qos": _references("QoS", most=1),
-            **_columns_of_type(_MAP, "other_config", "external_ids"),
+            "interfaces": _references("Interface", min_size=1),
+            "tag": _set("integer", max_size=1),
+            "trunks": _set("integer", max_size=4096),
+            **_columns_of_type(_OPTIONAL_STRING, "vlan_mode", "bond_mode", "lacp", "bond_active_slave"),
+            "qos": _references("QoS", max_size=1),
+            **_columns_of_type(_STRING_MAP, "other_config", "external_ids"),
         },
         "sFlow": {
-            "agent": _OPTIONAL,
-            "targets": _set("string", least=1),
-            **_columns_of_type(_set("integer", most=1), "sampling", "polling", "header"),
-            "external_ids": _MAP,
+            "agent": _OPTIONAL_STRING,
+            "targets": _set("string", min_size=1),
+            **_columns_of_type(_set("integer", max_size=1), "sampling", "polling", "header"),
+            "external_ids": _STRING_MAP,
         },
         "QoS": {
             "type": _STRING,
-            "queues": {
-                "type": {
-                    "key": {"type": "integer", "minInteger": 0, "maxInteger": 4294967295},
-                    "value": {"type": "uuid", "refTable": "Queue"},
-                    "min": 0,
-                    "max": "unlimited",
-                }
-            },
-            **_columns_of_type(_MAP, "other_config", "external_ids"),
+            "queues": _map(_QUEUE_NUMBER, {"type": "uuid", "refTable": "Queue"}),
+            **_columns_of_type(_STRING_MAP, "other_config", "external_ids"),
         },
-        "Queue": _columns_of_type(_MAP, "other_config", "external_ids"),
+        "Queue": _columns_of_type(_STRING_MAP, "other_config", "external_ids"),
         "Interface": {
             **_columns_of_type(_STRING, "name", "type"),
-            **_columns_of_type(_OPTIONAL, "error", "mac_in_use", "link_state"),
-            **_columns_of_type(_set("integer", most=1), "ofport", "ofport_request", "cfm_mpid"),
+            **_columns_of_type(_OPTIONAL_STRING, "error", "mac_in_use", "link_state"),
+            **_columns_of_type(_set("integer", max_size=1), "ofport", "ofport_request", "cfm_mpid"),
             "cfm_remote_mpids": _set("integer"),
-            "lacp_current": _set("boolean", most=1),
-            **_columns_of_type(_MAP, "options", "bfd", "bfd_status", "other_config", "external_ids"),
+            "lacp_current": _set("boolean", max_size=1),
+            **_columns_of_type(_STRING_MAP, "options", "bfd", "bfd_status", "other_config", "external_ids"),
         },
     },
 }
@@ -99,10 +97,13 @@ TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
         "Bridge": {"datapath_type": _STRING},
         "Datapath": {
             "ct_zones": _map("integer", {"type": "uuid", "refTable": "CT_Zone"}),
-            "external_ids": _MAP,
+            "external_ids": _STRING_MAP,
         },
-        "CT_Zone": {"timeout_policy": _references("CT_Timeout_Policy", most=1), "external_ids": _MAP},
-        "CT_Timeout_Policy": {"timeouts": _map("string", "integer"), "external_ids": _MAP},
+        "CT_Zone": {
+            "timeout_policy": _references("CT_Timeout_Policy", max_size=1),
+            "external_ids": _STRING_MAP,
+        },
+        "CT_Timeout_Policy": {"timeouts": _map("string", "integer"), "external_ids": _STRING_MAP},
     },
 }
 """The OVSDB tables and columns that configure conntrack timeouts.

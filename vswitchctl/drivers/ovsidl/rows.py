@@ -24,6 +24,7 @@ from vswitchctl.runtime.memo import function_cache
 LOG = logging.getLogger(__name__)
 
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
+"""The class in which the library `ovs` stores the columns of a row."""
 
 MAX_EAGER_SET_SIZE = 1000
 """If a column holds a set with more elements than this, the column is parsed only when it is read."""
@@ -31,6 +32,8 @@ MAX_EAGER_SET_SIZE = 1000
 _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Parsing raises one of these exceptions if a value does not match the type of its column."""
 
+
+_OVSDB_TYPES = {str: StringType, int: IntegerType, bool: BooleanType}
 
 _MISSING = object()
 
@@ -40,6 +43,9 @@ class PlainColumns(_Columns):  # type: ignore[misc]
 
     The `Datum` objects of the library `ovs` are ten times as large, so they are created only on demand.
     Reading a missing column returns its default value.
+
+    A map is stored as a dict, a set as a tuple, and a large set that is not parsed yet as bytes. The methods
+    call `dict` directly to reach these values, because `self[name]` converts from and to a `Datum`.
     """
 
     __slots__ = ("_received",)
@@ -57,7 +63,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         """Return the value of a column. Raises KeyError if the column does not exist."""
         received = self._received
         if received is not None:
-            self._read(marshal.loads(received))  # noqa: S302  # This process serialized these bytes.
+            self._parse_row(marshal.loads(received))  # noqa: S302  # This process serialized these bytes.
         value: Any = dict.get(self, name, _MISSING)
         if type(value) is bytes:  # The column holds a large set that has not been parsed yet.
             self._parse_column(name, marshal.loads(value))  # noqa: S302
@@ -68,7 +74,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         """Return a copy of the columns without parsing them. `snapshot_to_json` converts the copy."""
         return self._received or dict(dict.items(self))
 
-    def _read(self, received: Mapping[str, Any]) -> None:
+    def _parse_row(self, received: Mapping[str, Any]) -> None:
         """Parse the columns of a received OVSDB row.
 
         A column that holds a large set is skipped, and is parsed only when it is first read.
@@ -148,15 +154,15 @@ _TRANSACTION_ATTRIBUTES = frozenset({"_changes", "_mutations", "_prereqs"})
 """
 
 
+_NO_CHANGES: Mapping[str, Any] = {}
+
+
 def _committed_columns(row: Any) -> PlainColumns | None:
     """Return the column values of a row, or None if the row has uncommitted changes."""
     attributes = row.__dict__
     data = attributes["_data"]
     untouched = attributes.get("_changes", _NO_CHANGES) == _NO_CHANGES and not attributes.get("_mutations")
     return data if untouched and type(data) is PlainColumns else None
-
-
-_NO_CHANGES: Mapping[str, Any] = {}
 
 
 class QuickRow(idl.Row):  # type: ignore[misc]
@@ -188,23 +194,24 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         kind = type(value)
         if kind is str or kind is int or kind is bool:
             return value
-        base = data._table.columns[name].type
-        if base.key.ref_table or (base.value is not None and base.value.ref_table):
-            return self._resolve_references(base, value)
+        column_type = data._table.columns[name].type
+        if column_type.key.ref_table or (column_type.value is not None and column_type.value.ref_table):
+            return self._resolve_references(column_type, value)
+        # Return a copy of a set or a map, because the caller may modify it.
         if kind is tuple:
             value = list(value)
         elif kind is dict:
             value = dict(value)
         return value
 
-    def _resolve_references(self, base: Any, value: Any) -> Any:
+    def _resolve_references(self, column_type: Any, value: Any) -> Any:
         """Resolve the UUIDs in a column to rows, and omit rows that the client has not received.
 
         The rows are in the order in which the library `ovs` would return them.
         """
         if type(value) is not tuple:
-            return _to_datum(base, value).to_python(self._uuid_to_row)
-        rows = self._idl.tables[base.key.ref_table.name].rows
+            return _to_datum(column_type, value).to_python(self._uuid_to_row)
+        rows = self._idl.tables[column_type.key.ref_table.name].rows
         return [row for row in map(rows.get, value) if row is not None]
 
     def __setattr__(self, name: str, value: Any) -> None:
@@ -253,7 +260,9 @@ def read_references(row: Any, name: str) -> Collection[UUID]:
     The result may include rows that this client has not received from the server.
     """
     data = _committed_columns(row)
-    return [child.uuid for child in getattr(row, name)] if data is None else tuple(data.plain(name))
+    if data is None:
+        return [child.uuid for child in getattr(row, name)]
+    return tuple(data.plain(name))
 
 
 def snapshot_row(row: Any) -> bytes | dict[str, Any]:
@@ -265,6 +274,7 @@ def snapshot_row(row: Any) -> bytes | dict[str, Any]:
 def snapshot_to_json(snapshot: bytes | dict[str, Any], names: Container[str] | None) -> dict[str, Any]:
     """Return the named columns of a copied row, or all columns, as in RFC 7047 section 5.1."""
     if isinstance(snapshot, bytes):
+        # The row is still as the server sent it, so it is returned whole, regardless of `names`.
         return dict(_to_json(snapshot))
     return {name: _to_json(value) for name, value in snapshot.items() if names is None or name in names}
 
@@ -321,6 +331,7 @@ class QuickParser:
         """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
+        """Let the library apply a change to an existing row, but store a new row without parsing it."""
         if type(row._data) is PlainColumns:
             return bool(super()._Idl__row_update(table, row, row_json))  # type: ignore[misc]
         if not isinstance(row_json, dict):
@@ -328,7 +339,7 @@ class QuickParser:
         # Cache the table's column types and defaults, because looking them up in the schema is slow.
         if "defaults" not in vars(table):
             table.kinds = {name: column.type for name, column in table.columns.items()}
-            table.refused = set[str]()
+            table.refused = set[str]()  # An invalid value has been logged for these columns.
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
         row.__dict__["_data"] = PlainColumns(table, row_json)
         # Return True to tell the library `ovs` that the database has changed.
@@ -345,7 +356,8 @@ def _default(kind: Any) -> Any:
 def _parse_value(kind: Any, value: Any) -> Any:
     """Convert a received column value to a plain Python value, with fast paths for common types."""
     # A compound value is a pair of a tag and the content, such as ["uuid", TEXT] (RFC 7047 section 5.1).
-    if kind.value is None:
+    # For example, a set is ["set", [["uuid", TEXT], ...]], and a map is ["map", [[KEY, VALUE], ...]].
+    if kind.value is None:  # Only a map has a value type.
         if _is_plain(kind.key, value):
             return value if kind.is_scalar() else (value,)
         if kind.key.type is UuidType and value[0] == "uuid":
@@ -362,11 +374,8 @@ def _parse_value(kind: Any, value: Any) -> Any:
 
 def _is_plain(base: Any, value: Any) -> bool:
     """Return whether `value` is a string, integer or boolean that is valid for the OVSDB type `base`."""
-    if _TYPES.get(type(value)) is not base.type:
+    if _OVSDB_TYPES.get(type(value)) is not base.type:
         return False
     if base.enum is not None:
         return any(value == atom.value for atom in base.enum.values)
     return (base.min is None or base.min <= value) and (base.max is None or value <= base.max)
-
-
-_TYPES = {str: StringType, int: IntegerType, bool: BooleanType}

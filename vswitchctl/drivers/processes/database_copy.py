@@ -47,7 +47,7 @@ def read_schema(remote: str, database: str) -> Schema:
 def read_rows(remote: str, schema: Schema, tables: Sequence[str] = ()) -> Rows:
     """Read the rows of `tables`, or of all tables, in one transaction. Raises Unreachable."""
     if tables:
-        schema = {**schema, "tables": tables}
+        schema = {**schema, "tables": tables}  # The steps below need only the names of the tables.
     answers = send_request(remote, "transact", [schema["name"], *_select_all_tables(schema)])
     return _index_rows(schema, answers)
 
@@ -68,23 +68,19 @@ def read_file(path: Path, schema: Schema) -> Rows:
 def replace_operations(rows: Rows) -> list[dict[str, Any]]:
     """Return the operations that replace the contents of the tables in `rows`, and of no other table."""
     names = {uuid: f"row{uuid.replace('-', '_')}" for table in rows.values() for uuid in table}
-    deletes = [{"op": "delete", "table": table, "where": []} for table in rows]
-    inserts = [
-        {
-            "op": "insert",
-            "table": table,
-            "uuid-name": names[uuid],
-            "row": {column: _with_named_uuids(value, names) for column, value in row.items()},
-        }
-        for table, table_rows in rows.items()
-        for uuid, row in table_rows.items()
-    ]
-    return [*deletes, *inserts]
+    operations: list[dict[str, Any]] = [{"op": "delete", "table": table, "where": []} for table in rows]
+    for table, table_rows in rows.items():
+        for uuid, row in table_rows.items():
+            columns = {column: _with_named_uuids(value, names) for column, value in row.items()}
+            operations.append({"op": "insert", "table": table, "uuid-name": names[uuid], "row": columns})
+    return operations
 
 
 def elements(value: Any) -> list[Any]:
     """Return the elements of a set. A set of one element may be encoded as that element."""
-    return list(value[1]) if isinstance(value, list) and value[0] == "set" else [value]
+    if isinstance(value, list) and value[0] == "set":  # The encoding is ["set", ELEMENTS].
+        return list(value[1])
+    return [value]
 
 
 def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> list[Any]:
@@ -127,13 +123,13 @@ def _select_all_tables(schema: Schema) -> list[dict[str, Any]]:
 
 def _index_rows(schema: Schema, answers: list[Any]) -> Rows:
     """Index the query results by table and UUID, and drop the internal columns _uuid and _version."""
-    return {
-        table: {
-            row["_uuid"][1]: {name: value for name, value in row.items() if not name.startswith("_")}
-            for row in result["rows"]
-        }
-        for table, result in zip(schema["tables"], answers, strict=True)
-    }
+    rows: Rows = {}
+    for table, answer in zip(schema["tables"], answers, strict=True):
+        rows[table] = {}
+        for row in answer["rows"]:
+            _, uuid = row["_uuid"]  # The encoding is ["uuid", TEXT].
+            rows[table][uuid] = {name: value for name, value in row.items() if not name.startswith("_")}
+    return rows
 
 
 def encode_record(value: Mapping[str, Any]) -> bytes:
@@ -155,4 +151,5 @@ def _with_named_uuids(value: Any, names: Mapping[str, str]) -> Any:
         return ["named-uuid", names[content]]
     if kind == "set":
         return [kind, [_with_named_uuids(item, names) for item in content]]
+    # The only other kind is "map", whose content is a list of pairs.
     return [kind, [[_with_named_uuids(key, names), _with_named_uuids(item, names)] for key, item in content]]

@@ -110,13 +110,13 @@ class Embedded:
 
         The possible services are vswitchctl's database server and its own instance of Open vSwitch.
         """
-        private = self._settings.ovs_remote == self._settings.private_ovs_remote
+        runs_own_ovs = self._settings.ovs_remote == self._settings.private_ovs_remote
         # A host of a cluster can become a member at any time.
         may_serve_intent = self.serves_intent or self._settings.has_joined_cluster
         servers = []
         if may_serve_intent:
             servers.append(self.intent_servers())
-        if private:
+        if runs_own_ovs:
             servers.append(self._servers("Open vSwitch", self._ovs_daemons, self._start_ovs))
         return tuple(servers)
 
@@ -158,11 +158,9 @@ class Embedded:
         # Ignore an unreadable database file. The error is reported later, when the server starts.
         except (UserError, OSError, subprocess.SubprocessError):
             needs_relay = False
-        return (
-            (self._intent.daemon, self._intent.gate, self._intent.filter)
-            if needs_relay
-            else (self._intent.daemon,)
-        )
+        if needs_relay:
+            return (self._intent.daemon, self._intent.gate, self._intent.filter)
+        return (self._intent.daemon,)
 
     def _ovs_daemons(self) -> tuple[OvsDaemon, ...]:
         return (self._ovsdb, self._vswitchd)
@@ -310,7 +308,8 @@ def _ovs_version() -> str:
         timeout=scaled(30),
         check=True,
     )
-    return process.stdout.splitlines()[0].split()[-1]
+    first_line = process.stdout.splitlines()[0]  # For example, "ovs-vswitchd (Open vSwitch) 3.1.0".
+    return first_line.split()[-1]
 
 
 def _insert_root() -> dict[str, object]:

@@ -31,10 +31,11 @@ def write_standalone(file: Path, member: Path) -> None:
     """
     run_tool("cluster-to-standalone", str(file), str(member))
     entries = _read_entries(member)
-    schema = next(schema for schema, _ in reversed(entries) if schema)
-    if run_tool("db-version", str(file)).strip() != schema.get("version", ""):
+    schema = next(entry_schema for entry_schema, _ in reversed(entries) if entry_schema)
+    has_outdated_schema = run_tool("db-version", str(file)).strip() != schema.get("version", "")
+    if has_outdated_schema:
         write_private(file, b"".join(map(encode_record, [schema, *_current_changes(entries)])))
-    read_file(file, schema)
+    read_file(file, schema)  # This raises UserError if the result is unreadable.
 
 
 def find_log_fault(member: Path) -> str:
@@ -48,7 +49,7 @@ def find_log_fault(member: Path) -> str:
         try:
             run_tool("check-cluster", str(member))
         except UserError as error:
-            fault = error.message.rpartition(f"{member}: ")[2]
+            _, _, fault = error.message.rpartition(f"{member}: ")  # The reason follows the file name.
         else:
             return ""
     return fault
@@ -90,6 +91,7 @@ def read_member_addresses(member: Path) -> tuple[str, ...]:
     """Return the most recent addresses of the cluster members from a Raft log. Raises UserError."""
     servers: dict[str, str] = {}
     for record in _read_records(member):
+        # A snapshot lists the members in "prev_servers", and a change of membership in "servers".
         servers = record.get("servers") or record.get("prev_servers") or servers
     return tuple(sorted(servers.values()))
 
@@ -102,7 +104,7 @@ def read_topology_names(member: Path) -> set[str]:
     names: dict[str, str] = {}
     for change in _current_changes(_read_entries(member)):
         for uuid, row in change.get("Topology", {}).items():
-            if row is None:
+            if row is None:  # The transaction deletes the row.
                 names.pop(uuid, None)
             elif "name" in row:
                 names[uuid] = row["name"]
@@ -132,7 +134,7 @@ def _read_entries(member: Path) -> list[Entry]:
     """Return a Raft log's last snapshot and the later entries. Raises UserError if the file is damaged."""
     entries: dict[int, Entry] = {}
     for record in _read_records(member):
-        if "prev_data" in record:
+        if "prev_data" in record:  # The record is a snapshot, which replaces all earlier entries.
             entries = {record["prev_index"]: tuple(record["prev_data"])}
         # Raft can overwrite its log, so discard old entries with the same or a higher index.
         elif "index" in record:
@@ -149,7 +151,8 @@ def _read_records(member: Path) -> Iterator[dict[str, Any]]:
                 if not head.startswith(CLUSTER_HEADER):
                     raise ValueError(f"a record has the invalid header {head[:40]!r}")
                 # A header has the form "OVSDB CLUSTER LENGTH HASH".
-                record: dict[str, Any] = json.loads(opened.read(int(head.split()[2])))
+                length = int(head.split()[2])
+                record: dict[str, Any] = json.loads(opened.read(length))
             except (ValueError, IndexError) as error:
                 raise UserError(
                     f"the database file {member} is damaged: {error}",

@@ -46,7 +46,8 @@ class Unixctl:
 
     @property
     def rundir(self) -> Path:
-        return self._rundir_source if isinstance(self._rundir_source, Path) else self._rundir_source()
+        source = self._rundir_source
+        return source if isinstance(source, Path) else source()
 
     def __call__(self, command: str, *arguments: str) -> str:
         """Run a command and return its output.
@@ -115,18 +116,27 @@ class Unixctl:
         )
 
 
+def _split_without_decoding(reply: bytearray) -> list[str] | None:
+    """Return the lines of a complete, successful reply, or None if the reply needs a JSON decoder."""
+    prefix = _REPLY_PREFIX.match(reply)
+    if not prefix:
+        return None
+    suffix = _REPLY_SUFFIX.search(reply, max(prefix.end(), len(reply) - _MAX_SUFFIX_BYTES))
+    if not suffix:
+        return None
+    # In a JSON string, a line break is a backslash followed by the letter n.
+    lines = str(memoryview(reply)[prefix.end() : suffix.start()], "utf-8").split(r"\n")
+    has_other_escapes = any(map(contains, lines, repeat("\\")))  # This is faster than a generator.
+    if has_other_escapes:
+        return None
+    return lines[:-1] if lines[-1] == "" else lines
+
+
 def _parse_lines(command: str, reply: bytearray) -> list[str] | None:
     """Return the lines of a command's output, or None if the reply is incomplete. Raise UserError."""
-    prefix = _REPLY_PREFIX.match(reply)
-    suffix = None
-    if prefix:
-        suffix = _REPLY_SUFFIX.search(reply, max(prefix.end(), len(reply) - _MAX_SUFFIX_BYTES))
-    if prefix and suffix:
-        lines = str(memoryview(reply)[prefix.end() : suffix.start()], "utf-8").split(r"\n")
-        # Skip the slow JSON decoding if no line contains a backslash escape.
-        has_escapes = any(map(contains, lines, repeat("\\")))  # This is faster than a generator.
-        if not has_escapes:
-            return lines[:-1] if lines[-1] == "" else lines
+    lines = _split_without_decoding(reply)
+    if lines is not None:
+        return lines
     try:
         message = json.loads(reply)
     except ValueError:

@@ -68,7 +68,7 @@ def check_rules(subject: Subject) -> Iterator[Issue]:
     for name, acl in subject.acls.items():
         if any(rule.peer.outside for rule in acl):
             yield from _check_outside_is_distinct(subject.topology, ("acls", name))
-            break
+            break  # The result is the same for every ACL, so report it only once.
 
 
 def _check_acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Issue]:
@@ -85,7 +85,7 @@ def _check_acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Is
 
 
 def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
-    where: Path = (*path, "from" if rule.direction == "in" else "to")
+    peer_path: Path = (*path, "from" if rule.direction == "in" else "to")
     if rule.stateful and rule.protocol in PROTOCOLS_WITHOUT_PORT_TRACKING:
         yield Issue(
             (*path, "protocol"),
@@ -107,6 +107,12 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
             "to match IPv6 packets, specify the upper-layer protocol, such as tcp",
             "warning",
         )
+    yield from _check_peer(subject, rule, peer_path)
+    yield from _check_icmp_version(rule, path)
+
+
+def _check_peer(subject: Subject, rule: Rule, where: Path) -> Iterator[Issue]:
+    """Check that the objects which a rule's peer names exist, and that a named network has subnets."""
     for kind, name in rule.peer.named.items():
         if kind == "interface":
             yield from endpoint_issues(subject, name, (*where, kind))
@@ -114,12 +120,15 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
             yield from portgroup_issues(subject, name, (*where, kind))
         elif kind not in ("cidr", "dns", "outside"):
             yield from subject.unknown(f"{kind}s", name, (*where, kind))
-    family = {"icmp": 4, "icmpv6": 6}.get(str(rule.protocol))
     if rule.peer.network is not None:
         network = subject.network(rule.peer.network)
         if network is not None and not network.subnets:
             message = f"network '{rule.peer.network}' has no subnets, so the rule matches no address"
             yield Issue((*where, "network"), message, "add 'subnets' to the network")
+
+
+def _check_icmp_version(rule: Rule, path: Path) -> Iterator[Issue]:
+    family = {"icmp": 4, "icmpv6": 6}.get(str(rule.protocol))
     if family and rule.peer.cidr is not None and ip_network(rule.peer.cidr).version != family:
         message = (
             f"the rule can never match, because protocol {rule.protocol} and subnet {rule.peer.cidr} belong "
@@ -174,12 +183,12 @@ def _acl_check_key(node: Namespace | Vm, interface: Interface) -> tuple[str, str
 def _find_representatives(topology: Topology) -> tuple[PlacedInterface, ...]:
     """Return one representative interface for each combination of tenant, network and ACL list."""
     representatives: dict[tuple[str, str, tuple[str, ...]], PlacedInterface] = {}
-    for placed in placed_interfaces(
-        topology.nodes,
-        lambda node, interface: (
-            bool(interface.acls) and _acl_check_key(node, interface) not in representatives
-        ),
-    ):
+
+    def is_new_combination(node: Namespace | Vm, interface: Interface) -> bool:
+        return bool(interface.acls) and _acl_check_key(node, interface) not in representatives
+
+    # The filter runs lazily, so it sees the representatives that this loop has already added.
+    for placed in placed_interfaces(topology.nodes, is_new_combination):
         representatives[_acl_check_key(placed.node, placed.interface)] = placed
     return tuple(representatives.values())
 
@@ -225,11 +234,12 @@ def _check_peer_tenants(subject: Subject, placed: PlacedInterface, path: Path) -
         for rule in subject.topology.acls.get(name, ()):
             peer_tenant = _peer_tenant(subject, rule.peer)
             if peer_tenant is not None and peer_tenant not in _reachable_tenants(subject, placed):
+                peer = ", ".join(f"{kind} {value}" for kind, value in rule.peer.named.items())
                 yield Issue(
                     path,
                     (
                         f"ACL '{name}' cannot be used in tenant '{placed.node.tenant}'. A rule of the "
-                        f"ACL refers to {', '.join(map(' '.join, rule.peer.named.items()))}, which "
+                        f"ACL refers to {peer}, which "
                         f"belongs to a different tenant, '{peer_tenant}'"
                     ),
                     "use a peer of the same tenant, because tenants are isolated from each other",
@@ -251,6 +261,7 @@ def _peer_tenant(subject: Subject, peer: Peer) -> str | None:
         network = subject.network(peer.network)
         return network.tenant if network is not None else None
     names = (peer.portgroup,) if peer.portgroup is not None else peer_members(subject.topology, peer)
+    # All members of a group belong to one tenant, so the first one decides.
     return tenant_of(subject.topology, names[0]) if names else None
 
 
@@ -259,16 +270,16 @@ def _check_stateless_first(subject: Subject, placed: PlacedInterface, path: Path
 
     The switch always matches stateless rules first, before connection tracking.
     """
-    stateful: dict[str, str] = {}
+    first_stateful: dict[str, str] = {}  # The description of the first stateful rule in each direction.
     for name in placed.interface.acls:
         for number, rule in enumerate(subject.topology.acls.get(name, ()), 1):
             if rule.stateful:
-                stateful.setdefault(rule.direction, f"rule {number} of ACL '{name}'")
-            elif rule.direction in stateful:
+                first_stateful.setdefault(rule.direction, f"rule {number} of ACL '{name}'")
+            elif rule.direction in first_stateful:
                 message = (
                     f"rule {number} of ACL '{name}' is stateless, but is listed after a stateful rule "
-                    f"({stateful[rule.direction]}). This order is not possible, because stateless rules are "
-                    "always matched first"
+                    f"({first_stateful[rule.direction]}). This order is not possible, because stateless "
+                    "rules are always matched first"
                 )
                 yield Issue(
                     path, message, "put the stateless rules before the stateful rules of the same direction"

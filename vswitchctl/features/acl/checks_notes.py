@@ -26,10 +26,10 @@ def unused_policy_notes(topology: Topology, sources: Mapping[str, str]) -> Itera
     for name in topology.acls:
         if name not in used_acls:
             yield unused_note(sources, "acls", name, "ACL")
-    acls_by_group: dict[str | None, dict[str, None]] = {}
+    acls_by_group: dict[str | None, set[str]] = {}
     for acl, rules in topology.acls.items():
         for rule in rules:
-            acls_by_group.setdefault(rule.peer.group, {})[acl] = None
+            acls_by_group.setdefault(rule.peer.group, set()).add(acl)
     for name in topology.groups:
         acls = list(acls_by_group.get(name, ()))
         if not acls:
@@ -58,7 +58,8 @@ def hidden_rule_notes(topology: Topology, sources: Mapping[str, str]) -> Iterato
     """Yield a note for each ACL rule that is completely shadowed by earlier rules."""
     try:
         for hidden in hidden_rules(topology, (user.acls for user in policy_users(topology))):
-            yield _note(topology, sources, ("acls", *hidden.rule), *_describe(topology, sources, hidden))
+            message, remedy = _describe(topology, sources, hidden)
+            yield _note(topology, sources, ("acls", *hidden.rule), message, remedy)
     except SearchLimitReached as limit:
         message = (
             "the search for ineffective ACL rules stopped at this rule, because there are too many "
@@ -71,27 +72,10 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
     """Return the message and the suggested fix for an ACL rule that earlier rules shadow."""
     acl, position = hidden.rule
     action = topology.acls[acl][position].action
-
-    def action_of(rule: RuleId) -> str:
-        return topology.acls[rule.acl][rule.position].action
-
-    def is_opposite(rule: RuleId) -> bool:
-        return (action_of(rule) == "allow") != (action == "allow")
-
-    def name_of(rule: RuleId) -> str:
-        other_acl = "" if rule.acl == acl else f" of ACL '{rule.acl}'"
-        place = place_in(sources, topology, ("acls", *rule))
-        details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
-        return f"rule {rule.position + 1}{other_acl} ({details})"
-
-    # The message can list only a few earlier rules. Prefer the rules that have the opposite action.
-    opposite_first = sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))
-    named = sorted(opposite_first[:MAX_NAMED_RULES])
-    names = [name_of(rule) for rule in named]
-    if len(hidden.hidden_by) > len(named):
-        names.append(f"{len(hidden.hidden_by) - len(named)} more")
-    is_single = len(names) == 1
-    subject = names[0] if is_single else f"{', '.join(names[:-1])} and {names[-1]}"
+    earlier_actions = {rule: topology.acls[rule.acl][rule.position].action for rule in hidden.hidden_by}
+    # Both ways to block a packet, to deny and to reject it, count as the opposite of allowing it.
+    opposite = {rule for rule, other in earlier_actions.items() if (other == "allow") != (action == "allow")}
+    subject = _list_earlier_rules(topology, sources, hidden, opposite)
     is_in_own_acl = all(rule.acl == acl for rule in hidden.hidden_by)
     if is_in_own_acl:
         message = (
@@ -105,15 +89,33 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
             f"ACL. Every matching packet is handled first by {subject}"
         )
         reorder = "change the order of the rules or ACLs, or remove the rule"
-    opposite_count = sum(map(is_opposite, hidden.hidden_by))
+    opposite_count = sum(rule in opposite for rule in hidden.hidden_by)
     if opposite_count:
         conflict = _describe_conflict(action, is_total=opposite_count == len(hidden.hidden_by))
         return f"{message}. {conflict}", reorder
-    if all(action_of(rule) == action for rule in hidden.hidden_by):
+    if all(other == action for other in earlier_actions.values()):
         message = (
             f"{message}. This rule is redundant, because the earlier rules have the same action as this rule"
         )
     return message, "remove the rule, or move it up"
+
+
+def _list_earlier_rules(
+    topology: Topology, sources: Mapping[str, str], hidden: HiddenRule, opposite: set[RuleId]
+) -> str:
+    """Name a few of the rules that shadow a rule, and prefer those that have the `opposite` action."""
+    opposite_first = sorted(hidden.hidden_by, key=lambda rule: rule not in opposite)
+    names = []
+    for rule in sorted(opposite_first[:MAX_NAMED_RULES]):
+        action = topology.acls[rule.acl][rule.position].action
+        other_acl = "" if rule.acl == hidden.rule.acl else f" of ACL '{rule.acl}'"
+        place = place_in(sources, topology, ("acls", *rule))
+        details = f"{action}, {place}" if place.line else action
+        names.append(f"rule {rule.position + 1}{other_acl} ({details})")
+    omitted = len(hidden.hidden_by) - len(names)
+    if omitted:
+        names.append(f"{omitted} more")
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def _describe_conflict(action: str, *, is_total: bool) -> str:

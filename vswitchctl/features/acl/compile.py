@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import Endpoint
@@ -65,31 +66,44 @@ def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbe
     return acls
 
 
+class _SetUse(NamedTuple):
+    """The ID of an ACL set that a port uses, and whether the port is in audit mode."""
+
+    number: int
+    audit: bool
+
+
 @step(switch_ports, compare=True)
-def _used_numbers(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[tuple[int, bool]]]:
-    """Return the ACL sets of each bridge's ports, as pairs of the set's ID and the port's audit mode."""
-    return {
-        bridge: {
-            (port.acl.set, port.interface is not None and port.interface.audit)
-            for port in ports
-            if port.acl is not None
-        }
-        for bridge, ports in bridges.items()
+def _used_numbers(bridges: Mapping[str, Sequence[SwitchPort]]) -> dict[str, set[_SetUse]]:
+    """Return the ACL sets that the ports of each bridge use."""
+    return {bridge: _set_uses(ports) for bridge, ports in bridges.items()}
+
+
+def _set_uses(ports: Sequence[SwitchPort]) -> set[_SetUse]:
+    # Remove the duplicates first, because a plain tuple is cheaper to create for each port.
+    pairs = {
+        (port.acl.set, port.interface is not None and port.interface.audit)
+        for port in ports
+        if port.acl is not None
     }
+    return {_SetUse(number, audit) for number, audit in pairs}
 
 
 @step(_acl_sets, _used_numbers)
 def _bridge_sets(
-    acl_sets: Sequence[AclSet], used: Mapping[str, set[tuple[int, bool]]]
+    acl_sets: Sequence[AclSet], used: Mapping[str, set[_SetUse]]
 ) -> dict[str, tuple[AclSet, ...]]:
-    return {
-        bridge: tuple(
-            replace(acl_set, audited=True) if (acl_set.number, True) in uses else acl_set
-            for acl_set in acl_sets
-            if (acl_set.number, False) in uses or (acl_set.number, True) in uses
-        )
-        for bridge, uses in used.items()
-    }
+    """Return the ACL sets of each bridge. A set is audited if any of its ports there is in audit mode."""
+    sets_by_bridge = {}
+    for bridge, uses in used.items():
+        selected = []
+        for acl_set in acl_sets:
+            if _SetUse(acl_set.number, audit=True) in uses:
+                selected.append(replace(acl_set, audited=True))
+            elif _SetUse(acl_set.number, audit=False) in uses:
+                selected.append(acl_set)
+        sets_by_bridge[bridge] = tuple(selected)
+    return sets_by_bridge
 
 
 HOOKS = CompileHooks(

@@ -13,7 +13,7 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AddressTerm, LocalLink, SwitchPort
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.routing import networks_of
 
 ANY_IPV4 = AddressTerm(4, 0, 0)
@@ -33,25 +33,25 @@ def local_links(
 ) -> dict[str, tuple[LocalLink, ...]]:
     """Describe each network that has filtered interfaces on a bridge."""
     names = set[str]().union(*filtered.values())
-    servers = [nic for nic in index_nodes(topology).interfaces.values() if nic.dhcp_server] if names else []
-    links = {}
-    for name in names:
-        neighbours = set(_routed_neighbours(topology, name))
-        addresses: list[str] = []
-        for server in servers:
-            if server.network in neighbours:
-                addresses += server.ip
-        network = topology.networks[name]
-        subnets = remove_covered_terms(address_term(address_range(text)) for text in network.subnets)
-        links[name] = LocalLink(
-            tags[name],
-            Owner(topology.name, Section.NETWORKS.id(name)),
-            # Without a subnet, nothing tells the addresses on the link from those behind a router.
-            tuple(subnets if any(subnet.family == 4 for subnet in subnets) else (ANY_IPV4, *subnets)),
-            tuple(remove_covered_terms(address_term(host_range(text)) for text in addresses)),
-            mac_number(topology.gateway_mac(name)) if network.gateway else None,
-        )
+    interfaces = index_nodes(topology).interfaces.values() if names else ()
+    servers = [interface for interface in interfaces if interface.dhcp_server]
+    links = {name: _describe_link(topology, name, tags[name], servers) for name in names}
     return {bridge: tuple(links[name] for name in sorted(used)) for bridge, used in filtered.items()}
+
+
+def _describe_link(topology: Topology, name: str, tag: int, servers: Sequence[Interface]) -> LocalLink:
+    """Describe one network. `servers` has the interfaces of all declared DHCP servers in the topology."""
+    network = topology.networks[name]
+    owner = Owner(topology.name, Section.NETWORKS.id(name))
+    subnets = tuple(remove_covered_terms(address_term(address_range(text)) for text in network.subnets))
+    if not any(subnet.family == 4 for subnet in subnets):
+        # Without a subnet, nothing tells the addresses on the link from those behind a router.
+        subnets = (ANY_IPV4, *subnets)
+    neighbours = set(_routed_neighbours(topology, name))
+    addresses = [text for server in servers if server.network in neighbours for text in server.ip]
+    routed_servers = tuple(remove_covered_terms(address_term(host_range(text)) for text in addresses))
+    gateway_mac = mac_number(topology.gateway_mac(name)) if network.gateway else None
+    return LocalLink(tag, owner, subnets=subnets, dhcp_servers=routed_servers, gateway=gateway_mac)
 
 
 def _routed_neighbours(topology: Topology, name: str) -> Iterator[str]:

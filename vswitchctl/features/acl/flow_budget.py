@@ -48,18 +48,21 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
 
     `peer_families` counts the rule's addresses by type: 4 for IPv4, 6 for IPv6 and 0 for MAC.
     """
+    # With a conjunctive match, peers and ports add up instead of multiplying, and share the verdict flows.
     verdicts = 3 if rule.logs_opening else 1
     flows = 0
-    conjunctive = False
+    has_conjunction = False
     for family in rule.families_apart:
         peers = 1 if rule.peers is None else sum(peer_families[version] for version in {0, family})
         ports = len(rule.ports) if rule.ports else 1
         if rule.dns_names:
             flows += ports  # These flows look up the names.
-        needs_conjunction = peers > 1 and ports > 1
-        conjunctive |= needs_conjunction
-        flows += peers + ports if needs_conjunction else peers * ports * verdicts
-    if conjunctive:
+        if peers > 1 and ports > 1:
+            has_conjunction = True
+            flows += peers + ports
+        else:
+            flows += peers * ports * verdicts
+    if has_conjunction:
         flows += verdicts
     return flows + len(rule.dns_names)
 
@@ -75,10 +78,10 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
         (acl_set,) = compile_sets(topology, {(name,): 0})
         flows = []
         for declared, rule in zip(topology.acls[name], acl_set.rules, strict=True):
-            peer = declared.peer, rule.allow
-            if peer not in families:
-                families[peer] = Counter(term.version for term in rule.peers or ())
-            flows.append(rule_cost(rule, families[peer]))
+            cache_key = declared.peer, rule.allow
+            if cache_key not in families:
+                families[cache_key] = Counter(term.version for term in rule.peers or ())
+            flows.append(rule_cost(rule, families[cache_key]))
         costs.append(AclCost(name, tuple(flows)))
     return tuple(costs)
 
@@ -117,16 +120,19 @@ def _find_acl_uses(topology: Topology) -> list[tuple[str | None, str]]:
 
     On each bridge, interfaces share their flows only if they have identical lists of ACLs.
     """
-    always_fitting = MAX_ACL_FLOWS // MAX_FLOWS_PER_ACL
+    copies_that_always_fit = MAX_ACL_FLOWS // MAX_FLOWS_PER_ACL
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
-    if sum(len(interface.acls) for interface in filtered.values()) <= always_fitting:
+    if sum(len(interface.acls) for interface in filtered.values()) <= copies_that_always_fit:
         return []
     attached = wires(topology).attached
     hosts = placement(topology)
-    lists = {(attached.get(nic.network, {}).get(end, ""), nic.acls) for end, nic in filtered.items()}
-    uses = [(hosts.get(bridge), name) for bridge, names in sorted(lists) for name in names]
+    lists_on_bridges = set()
+    for end, interface in filtered.items():
+        bridge_of_end = attached.get(interface.network, {})
+        lists_on_bridges.add((bridge_of_end.get(end, ""), interface.acls))
+    uses = [(hosts.get(bridge), name) for bridge, names in sorted(lists_on_bridges) for name in names]
     copies_by_host = Counter(host for host, _ in uses)
-    return uses if max(copies_by_host.values()) > always_fitting else []
+    return uses if max(copies_by_host.values()) > copies_that_always_fit else []
 
 
 def _measure_acls(topology: Topology) -> Usage:

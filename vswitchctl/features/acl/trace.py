@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from vswitchctl.diagnostics.tracing.acl_steps import ACL_TABLES, COMMIT_TABLES, POLICY_TABLES
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
@@ -81,8 +81,9 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
 
 def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     kind: StageKind = "inbound-acl" if inbound else "outbound-acl"
-    rules = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
-    number = context.dropping_step if context.dropping_step in steps else (rules or steps)[-1]
+    rule_steps = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
+    # The deciding step is the drop, or else the last lookup of rules, or else the last step of all.
+    number = context.dropping_step if context.dropping_step in steps else (rule_steps or steps)[-1]
     cause = context.cause(number)
     is_dropped = number == context.dropping_step
     if is_dropped and is_blocked(context.walk.steps[number].cookie):
@@ -94,12 +95,12 @@ def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: boo
             acl = Section.ACLS.name_of(flow_owner.entity) + context.line(cause)
             return context.stage_at(kind, number, f"{verdict} by rule {rule} of ACL {acl} on {end}", cause)
     interface = context.topology.interface(end)
-    if not rules and not is_dropped:
+    if not rule_steps and not is_dropped:
         is_exempt = interface is not None and interface.acls and context.walk.steps[number].priority
         text = f"the ACLs of {end} do not apply to this kind of packet" if is_exempt else f"no ACL on {end}"
         return context.stage_at(kind, number, text)
-    owner = Owner(context.topology.name, Section.INTERFACES.id(end)), 0
-    if not rules:
+    owner = Owner(context.topology.name, Section.INTERFACES.id(end)), 0  # The rule number 0 means no rule.
+    if not rule_steps:
         text = f"blocked: the ACLs of {end} allow only IP and ARP"
     else:
         text = _explain_implicit_verdict(context, number, end, "inbound" if inbound else "outbound")
@@ -116,7 +117,7 @@ def _explain_implicit_verdict(context: Context, number: int, end: str, direction
     step = context.walk.steps[number]
     names = context.names(number).sets.get(context.walk.register(ACL_SET, number), "").split(" + ")
     acls = f"ACL {' or '.join(names)} on {end}" if any(names) else f"the ACLs of {end}"
-    states = set(re.findall(r"\+(\w+)", step.match))
+    states = set(re.findall(r"\+(\w+)", step.match))  # "ct_state=-new+rel+trk" gives rel and trk.
     if number == context.dropping_step:
         if _is_unmatched(step):
             return f"blocked: no {direction} rule of {acls} allows the packet"
@@ -125,7 +126,8 @@ def _explain_implicit_verdict(context: Context, number: int, end: str, direction
         return (
             f"blocked on endpoint {end}: the ACLs no longer allow the connection that the packet belongs to"
         )
-    if "inv" not in states and re.fullmatch(rf"{ACL_SET.field.name}=\w+", step.match) is None:
+    matches_only_acl_set = re.fullmatch(rf"{ACL_SET.field.name}=\w+", step.match) is not None
+    if "inv" not in states and not matches_only_acl_set:
         if "rel" in states:
             return f"allowed on {end}, because the packet is related to an allowed connection"
         return f"allowed on {end}, because the packet belongs to an allowed connection"
@@ -143,39 +145,49 @@ def _explain_drop(drop: Drop) -> Decision:
     path = walk.way_to(last)
     acl_steps = [index for index in path if walk.steps[index].table in ACL_TABLES]
     number = acl_steps[-1] if acl_steps else last
-    step = walk.steps[number]
-    # To reject a packet, the switch sends a packet-in from one of the COMMIT_TABLES.
-    # Ignore packet-ins from the ACL_TABLES, because those are only for logging.
-    actions: list[str] = []
-    for index in path:
-        if walk.steps[index].table in COMMIT_TABLES:
-            actions += walk.steps[index].actions
-    rejects = walk.steps[last].table in COMMIT_TABLES and any(map(_REJECTS.search, actions))
-    cause = origins.owner(step)
-    verdict: Verdict = "blocked"
+    cause = origins.owner(walk.steps[number])
     if cause:
         flow_owner, rule = cause
         if Section.ACLS.has(flow_owner.entity) and rule:
-            verdict = "rejected" if rejects else "blocked"
+            verdict: Verdict = "rejected" if _is_rejected(drop, path) else "blocked"
             return Decision(verdict, f"{verdict} by {origins.rule_words(flow_owner, rule)}", number)
     earlier_steps = path[: path.index(number)]
+    return Decision("blocked", _explain_drop_without_rule(drop, walk.steps[number], earlier_steps), number)
+
+
+def _is_rejected(drop: Drop, path: Sequence[int]) -> bool:
+    """Check whether the switch rejects the packet, which it does with a packet-in from the COMMIT_TABLES.
+
+    Packet-ins from the ACL_TABLES do not count, because those are only for logging.
+    """
+    steps = drop.walk.steps
+    if steps[drop.last].table not in COMMIT_TABLES:
+        return False
+    commit_steps = [steps[index] for index in path if steps[index].table in COMMIT_TABLES]
+    return any(_REJECTS.search(action) for step in commit_steps for action in step.actions)
+
+
+def _explain_drop_without_rule(drop: Drop, step: TraceStep, earlier_steps: Sequence[int]) -> str:
+    """Explain that the default policy or the connection state has blocked the packet in `step`."""
+    origins = drop.origins
+    walk = drop.walk
+    # The last conntrack flow, or else the conntrack zone, reveals the interface whose ACLs apply.
     conntrack_steps = [index for index in earlier_steps if walk.steps[index].table in CT_TABLES]
-    guarded = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
-    guarded = guarded or origins.names.guarded(step.bridge, walk.zone)
+    conntrack_origin = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
+    interface_origin = conntrack_origin or origins.names.guarded(step.bridge, walk.zone)
     end, line = step.bridge, ""
-    if guarded:
-        interface_owner, _ = guarded
+    if interface_origin:
+        interface_owner, _ = interface_origin
         end = split_entity(interface_owner.entity).name
         line = origins.line(interface_owner)
-    direction = "outbound" if step.table == ACL_FROM.id else "inbound"
-    if not _is_unmatched(step):
-        state = match_words(step.match, origins.names.of_bridge(step.bridge))
-        sentence = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'"
-        advice = [_ASYMMETRIC_PATH_REMEDY] if "invalid" in state.split(" and ") else []
-        return Decision(verdict, "; ".join([sentence + line, *advice]), number)
-    return Decision(
-        verdict, f"blocked by the ACLs of {end}: no {direction} rule allows the packet" + line, number
-    )
+    if _is_unmatched(step):
+        direction = "outbound" if step.table == ACL_FROM.id else "inbound"
+        return f"blocked by the ACLs of {end}: no {direction} rule allows the packet{line}"
+    state = match_words(step.match, origins.names.of_bridge(step.bridge))
+    text = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'{line}"
+    if "invalid" in state.split(" and "):
+        return f"{text}; {_ASYMMETRIC_PATH_REMEDY}"
+    return text
 
 
 HOOKS = TraceHooks(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import cached_property
-from ipaddress import ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
@@ -55,6 +55,12 @@ def find_abandoned_networks(rewiring: Rewiring) -> list[str]:
     )
 
 
+def _abandoned_subnets(rewiring: Rewiring) -> list[IPv4Network | IPv6Network]:
+    networks = rewiring.old.networks
+    names = find_abandoned_networks(rewiring)
+    return [ip_network(subnet) for name in names for subnet in networks[name].subnets]
+
+
 class Verdicts:
     """Sorts connections into those that are `cut`, those that are `doubtful`, and the rest."""
 
@@ -64,15 +70,10 @@ class Verdicts:
         self._before = before
         self._after = after
         self._rewiring = rewiring
-        self._kept: dict[str, bool] = {}
+        self._keeps_zone_cache: dict[str, bool] = {}
         self.cut: dict[Sockets, OpenConnection] = {}
         self.doubtful: dict[Sockets, OpenConnection] = {}
-        networks = rewiring.old.networks
-        abandoned = [
-            ip_network(subnet)
-            for name in find_abandoned_networks(rewiring)
-            for subnet in networks[name].subnets
-        ]
+        abandoned = _abandoned_subnets(rewiring)
         for connection in connections:
             has_undeclared_end = not (connection.client and connection.server)
             if self._loses_end(connection) or self._loses_translation(connection):
@@ -81,6 +82,7 @@ class Verdicts:
                 self.doubtful[connection.sockets] = connection
         self._check_rules(self._remaining(connections))
         self._check_paths(self._remaining(connections))
+        # A connection that is certainly cut is no longer doubtful.
         self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
 
     def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
@@ -101,6 +103,7 @@ class Verdicts:
         return found
 
     def _loses_translation(self, connection: OpenConnection) -> bool:
+        """Check whether a change of NAT certainly cuts a connection. If it only may, record the doubt."""
         router = connection.router
         if not router or not connection.entry.translated:
             return False
@@ -128,11 +131,11 @@ class Verdicts:
         return subnets is None or entry.concerns(subnets)
 
     def _keeps_zone(self, user: str, successor: str) -> bool:
-        if user not in self._kept:
-            self._kept[user] = self._after is not None and keeps_zone(
+        if user not in self._keeps_zone_cache:
+            self._keeps_zone_cache[user] = self._after is not None and keeps_zone(
                 self._before, self._after, user, successor
             )
-        return self._kept[user]
+        return self._keeps_zone_cache[user]
 
     def _check_rules(self, connections: Sequence[OpenConnection]) -> None:
         """Cut each connection that the new ACLs of one of its interfaces deny.
@@ -141,41 +144,31 @@ class Verdicts:
         Each possible guess is a reading, and the connection is cut only if all readings are denied.
         """
         zones: dict[str, int] = {}
-        questions: list[tuple[OpenConnection, list[Connection]]] = []
+        readings_by_connection: list[tuple[OpenConnection, list[Connection]]] = []
         for connection in connections:
             for end, mark in ((connection.client, FROM_PORT), (connection.server, 0)):
                 settings = self._rewiring.settings_after(end) if end else None
                 if settings is None or not settings.enforced_acls:
                     continue
                 successor = self._rewiring.successor(end) or end
-                zone = zones.setdefault(successor, len(zones))
+                zone = zones.setdefault(successor, len(zones))  # Any unique number serves as the zone.
                 if not self._keeps_zone(end, successor):
-                    questions.append((connection, _guessed_readings(connection.sockets, zone, mark)))
+                    readings_by_connection.append(
+                        (connection, _guessed_readings(connection.sockets, zone, mark))
+                    )
                 elif end == connection.end:
-                    questions.append((connection, [connection.entry._replace(zone=zone)]))
+                    readings_by_connection.append((connection, [connection.entry._replace(zone=zone)]))
         ends = {zone: end for end, zone in zones.items()}
-        asked = [reading for _, readings in questions for reading in readings]
-        denied = set(find_revoked_connections(self._rewiring.new, ends, asked))
-        for connection, readings in questions:
+        all_readings = [reading for _, readings in readings_by_connection for reading in readings]
+        denied = set(find_revoked_connections(self._rewiring.new, ends, all_readings))
+        for connection, readings in readings_by_connection:
             if denied.issuperset(readings):
                 self.cut.setdefault(connection.sockets, connection)
 
     def _check_paths(self, connections: Sequence[OpenConnection]) -> None:
         """Cut the connections whose endpoints are certainly connected before the change, but not after it."""
         rewiring = self._rewiring
-        by_path: dict[_Path, list[OpenConnection]] = {}
-        for connection in connections:
-            sockets = connection.sockets
-            if rewiring.disturbed.isdisjoint((connection.client, connection.server)):
-                continue
-            path = connection.client, connection.server, sockets.protocol, sockets.destination_port
-            is_decidable = (
-                connection.client and connection.server and sockets.protocol in ("tcp", "udp", "sctp")
-            )
-            if is_decidable and not connection.router and (path in by_path or len(by_path) < MAX_PATHS):
-                by_path.setdefault(path, []).append(connection)
-            elif self._may_lose_path(connection.client) or self._may_lose_path(connection.server):
-                self.doubtful[sockets] = connection
+        by_path = self._group_by_path(connections)
         if not by_path:
             return
         successors = [
@@ -183,10 +176,29 @@ class Verdicts:
             for client, server, protocol, port in by_path
         ]
         outcomes = zip(_decide(rewiring.old, list(by_path)), _decide(rewiring.new, successors), strict=True)
-        for found, (old, new) in zip(by_path.values(), outcomes, strict=True):
-            if new != "holds":
-                verdict = self.cut if (old, new) == ("holds", "broken") else self.doubtful
-                verdict.update({connection.sockets: connection for connection in found})
+        for on_path, (old_status, new_status) in zip(by_path.values(), outcomes, strict=True):
+            by_sockets = {connection.sockets: connection for connection in on_path}
+            if old_status == "holds" and new_status == "broken":
+                self.cut.update(by_sockets)
+            elif new_status != "holds":
+                self.doubtful.update(by_sockets)
+
+    def _group_by_path(self, connections: Sequence[OpenConnection]) -> dict[_Path, list[OpenConnection]]:
+        """Group the disturbed connections whose path can be decided. Record any doubt about the others."""
+        by_path: dict[_Path, list[OpenConnection]] = {}
+        for connection in connections:
+            client, server, sockets = connection.client, connection.server, connection.sockets
+            if self._rewiring.disturbed.isdisjoint((client, server)):
+                continue
+            path = client, server, sockets.protocol, sockets.destination_port
+            has_ports = sockets.protocol in ("tcp", "udp", "sctp")
+            is_decidable = client and server and has_ports and not connection.router
+            is_within_limit = path in by_path or len(by_path) < MAX_PATHS
+            if is_decidable and is_within_limit:
+                by_path.setdefault(path, []).append(connection)
+            elif self._may_lose_path(client) or self._may_lose_path(server):
+                self.doubtful[sockets] = connection
+        return by_path
 
     def _may_lose_path(self, end: str) -> bool:
         rewiring = self._rewiring

@@ -6,7 +6,7 @@ address that now belongs to another tenant.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
@@ -14,6 +14,16 @@ from vswitchctl.model.document.nat import HELPER_MARK_BIT, HELPERS, Range, pool_
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
+
+
+class _Mapping(NamedTuple):
+    """The outside address and port that one connection uses, and the inside ones that they stand for."""
+
+    protocol: str
+    outer_address: int
+    outer_port: int
+    inner_address: int
+    inner_port: int
 
 
 class _Forward(NamedTuple):
@@ -47,55 +57,72 @@ class Translations(NamedTuple):
 
     def replacing(self, before: Topology | None) -> Translations:
         """Return the rules with the former forwards of all routers, because this one may be renamed."""
+        if before is None:
+            return self._replace(former=())
         former: list[_Forward] = []
-        for name in () if before is None else before.routers:
+        for name in before.routers:
             rules = translations(before, name)
-            former += () if rules is None else rules.forwards
+            if rules is not None:
+                former += rules.forwards
         return self._replace(former=tuple(former))
 
     def has(self, connection: Connection) -> bool:
         """Check whether the current NAT rules still allow the translation that a connection uses."""
-        original = connection.original
-        reply = connection.reply
-        if "dst" in connection.translated:
-            outer = original.destination
-            port = original.destination_port
-            inner = reply.source
-            inner_port = reply.source_port
-        elif connection.translated:
-            outer = reply.destination
-            port = reply.destination_port
-            inner = original.source
-            inner_port = original.source_port
-        else:
+        if not connection.translated:
             return True
-        address = int(IPv4Address(outer))
-        inside_address = int(IPv4Address(inner))
-        if self.floating.get(address) == inside_address:
+        mapping = _read_mapping(connection)
+        if self.floating.get(mapping.outer_address) == mapping.inner_address:
             return True
-        ports = [(port, inner_port)]
         control_port = _control_port(connection)
-        if control_port is not None:
-            ports.append((control_port, control_port))
+        # A data connection of FTP or TFTP may use the pool in either direction.
         may_use_pool = control_port is not None or "dst" not in connection.translated
-        # If a server's packet has restored the lost entry of a forward, the entry looks like an outbound one.
-        if may_use_pool and port != inner_port:
-            may_use_pool = not _is_forwarded(
-                self.former, connection.protocol, address, inside_address, [(port, inner_port)]
-            )
-        if may_use_pool and address in (self.pool or ()) and inside_address not in self.floating.values():
+        if may_use_pool and self._pool_allows(mapping):
             return True
-        return _is_forwarded(self.forwards, connection.protocol, address, inside_address, ports)
+        if _is_forwarded(self.forwards, mapping):
+            return True
+        if control_port is None:
+            return False
+        return _is_forwarded(
+            self.forwards, mapping._replace(outer_port=control_port, inner_port=control_port)
+        )
+
+    def _pool_allows(self, mapping: _Mapping) -> bool:
+        """Check whether the source NAT of outbound connections can have produced a mapping."""
+        # Conntrack can lose the entry of a forwarded connection. If the server's next packet restores it, the
+        # entry looks like an outbound one, but must still end with its forward.
+        if mapping.outer_port != mapping.inner_port and _is_forwarded(self.former, mapping):
+            return False
+        is_in_pool = mapping.outer_address in (self.pool or ())
+        return is_in_pool and mapping.inner_address not in self.floating.values()
 
 
-def _is_forwarded(
-    forwards: Iterable[_Forward], protocol: str, outer: int, inner: int, ports: Sequence[tuple[int, int]]
-) -> bool:
-    """Check whether a forward translates between two addresses, with one of the (outer, inner) ports."""
+def _read_mapping(connection: Connection) -> _Mapping:
+    """Return the mapping of a translated connection."""
+    original = connection.original
+    reply = connection.reply
+    if "dst" in connection.translated:
+        return _Mapping(
+            protocol=connection.protocol,
+            outer_address=int(IPv4Address(original.destination)),
+            outer_port=original.destination_port,
+            inner_address=int(IPv4Address(reply.source)),
+            inner_port=reply.source_port,
+        )
+    return _Mapping(
+        protocol=connection.protocol,
+        outer_address=int(IPv4Address(reply.destination)),
+        outer_port=reply.destination_port,
+        inner_address=int(IPv4Address(original.source)),
+        inner_port=original.source_port,
+    )
+
+
+def _is_forwarded(forwards: Iterable[_Forward], mapping: _Mapping) -> bool:
+    """Check whether one of the forwards produces a mapping."""
     for forward in forwards:
-        if (forward.protocol, forward.address) != (protocol, outer):
+        if (forward.protocol, forward.address) != (mapping.protocol, mapping.outer_address):
             continue
-        if any(forward.leads_to(outer_port, inner, inner_port) for outer_port, inner_port in ports):
+        if forward.leads_to(mapping.outer_port, mapping.inner_address, mapping.inner_port):
             return True
     return False
 
@@ -117,22 +144,21 @@ def translations(topology: Topology | None, name: str) -> Translations | None:
     router = None if topology is None else topology.routers.get(name)
     if topology is None or router is None or router.outside is None:
         return None
-    floating = {
+    targets = {
         pool_range(address).first: floating_target(topology, router, address) for address in router.floating
     }
-    return Translations(
-        None if router.nat is None else pool_range(router.nat),
-        {address: resolved.address for address, resolved in floating.items() if resolved is not None},
-        tuple(
-            _Forward(
-                forward.protocol,
-                forward_address(router, forward) or 0,
-                forward.ports,
-                tuple(target(topology, router, text) for text in forward.to),
-            )
-            for forward in router.forwards
-        ),
+    floating = {address: inside.address for address, inside in targets.items() if inside is not None}
+    pool = None if router.nat is None else pool_range(router.nat)
+    forwards = tuple(
+        _Forward(
+            protocol=forward.protocol,
+            address=forward_address(router, forward) or 0,
+            ports=forward.ports,
+            targets=tuple(target(topology, router, text) for text in forward.to),
+        )
+        for forward in router.forwards
     )
+    return Translations(pool=pool, floating=floating, forwards=forwards)
 
 
 def changed_translations(before: Topology | None, now: Topology) -> Iterator[tuple[str, Translations]]:

@@ -46,14 +46,9 @@ class _Risks:
             successor = self.rewiring.successor(end) or ""
             if successor in after.zones and not keeps_zone(before, after, end, successor):
                 self.forgetful.add(end)
-        for name in before.topology.routers:
-            rules = translations(before.topology, name)
-            successor = self.rewiring.router_after(name) or ""
-            is_kept = keeps_zone(before, after, Section.ROUTERS.id(name), Section.ROUTERS.id(successor))
-            # A host with release 0.9.0 flushes the zone of a renamed router, so such a host must be named.
-            is_same = is_kept and successor == name and rules == translations(after.topology, successor)
-            if rules is not None and not is_same:
-                self.changes_nat = True
+        self.changes_nat = any(
+            _changes_nat(self.rewiring, before, after, name) for name in before.topology.routers
+        )
 
     def __bool__(self) -> bool:
         return bool(self.tightened or self.concern_peers)
@@ -62,6 +57,18 @@ class _Risks:
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
         return bool(self.forgetful or self.changes_nat or self.rewiring.disturbed or self.abandoned)
+
+
+def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str) -> bool:
+    """Check whether a router with NAT rules gets other rules or another name, or loses its entries."""
+    rules = translations(before.topology, router)
+    if rules is None:
+        return False
+    # A host with release 0.9.0 flushes the zone of a renamed router, so a new name is a risk too.
+    if rewiring.router_after(router) != router:
+        return True
+    entity = Section.ROUTERS.id(router)
+    return not keeps_zone(before, after, entity, entity) or rules != translations(after.topology, router)
 
 
 def _find_tightened(rewiring: Rewiring) -> set[str]:
@@ -78,6 +85,7 @@ def _find_tightened(rewiring: Rewiring) -> set[str]:
         old = old.model_copy(update={"acls": {**old.acls, **loosened}})
     if rewiring.is_unchanged and (old.acls, old.groups) == (new.acls, new.groups):
         return set()
+    # `find_tightened_zones` identifies interfaces by zone, for which any unique number serves here.
     zones = defaultdict[tuple[str, ...], dict[int, str]](dict)
     for number, (end, filtered) in enumerate(filtered_interfaces(new).items()):
         if filtered.interface.enforced_acls and old.interface(end) is not None:
@@ -88,7 +96,7 @@ def _find_tightened(rewiring: Rewiring) -> set[str]:
 def _only_allows_more(old: Sequence[Rule], new: Sequence[Rule]) -> bool:
     """Check whether an ACL only gains stateful rules that allow, in directions that it filters already."""
     directions = {rule.direction for rule in old}
-    kept = 0
+    kept = 0  # This many old rules have been found again, in their order.
     for rule in new:
         if kept < len(old) and rule == old[kept]:
             kept += 1
@@ -108,6 +116,11 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
             entity=Section.NETWORKS.id(network),
             message=f"may cut connections of undeclared machines in the removed network '{network}'",
         )
+    yield from _open_connections_at_risk(change, risks)
+
+
+def _open_connections_at_risk(change: HostChange, risks: _Risks) -> Iterator[InterruptionView]:
+    """Read this host's connections, and name those that the change cuts or may cut."""
     host = change.loop.host
     if change.switch is None or not change.before.concerns(host):
         return
@@ -166,7 +179,8 @@ def _describe(
     for connection in connections:
         ends = tuple(filter(None, (connection.client, connection.server)))
         groups[_route(rewiring, connection), ends].append(connection)
-    largest_first = sorted(sorted(groups), key=lambda key: len(groups[key]), reverse=True)
+    alphabetical = sorted(groups)  # Groups of the same size keep this order.
+    largest_first = sorted(alphabetical, key=lambda key: len(groups[key]), reverse=True)
     for route, ends in largest_first:
         found = groups[route, ends]
         yield InterruptionView(

@@ -23,6 +23,7 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.conntrack.outdated_translations import changed_translations
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
@@ -69,24 +70,31 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
 
     `before` is the previous topology, or None if the previous topology is unknown.
     """
-    same_peers = before is not None and _peer_sections(before) == _peer_sections(now)
-    changed = {
-        name
-        for name, rules in now.acls.items()
-        if before is None
-        or before.acls.get(name) != rules
-        or (not same_peers and any(rule.peer.named.keys() - {"cidr"} for rule in rules))
-    }
     affected = dict[int, str]()
-    for acls, ends in zones.items():
-        if before is None or not changed.isdisjoint(acls):
+    if before is None:
+        for ends in zones.values():
             affected.update(ends)
-        elif not same_peers:
+        return affected
+    same_peers = _peer_sections(before) == _peer_sections(now)
+    changed_acls = set()
+    for name, rules in now.acls.items():
+        may_match_other_addresses = not same_peers and _refers_to_names(rules)
+        if may_match_other_addresses or before.acls.get(name) != rules:
+            changed_acls.add(name)
+    for acls, ends in zones.items():
+        if not changed_acls.isdisjoint(acls):
+            affected.update(ends)
+        elif not same_peers:  # The nodes may have changed, and with them an interface's list of ACLs.
             for zone, end in ends.items():
                 old = before.interface(end)
                 if old is None or old.enforced_acls != acls:
                     affected[zone] = end
     return affected
+
+
+def _refers_to_names(rules: Iterable[Rule]) -> bool:
+    """Check whether a rule selects its peer by something other than a literal subnet, such as a group."""
+    return any(rule.peer.named.keys() - {"cidr"} for rule in rules)
 
 
 def _peer_sections(topology: Topology) -> tuple[object, ...]:
@@ -115,20 +123,21 @@ def find_revoked_connections(
         An entry has no MAC addresses, so it counts as allowed if it is allowed for any peer that it may have.
         """
         rulings = rulings_of()
-        ends = connection.parent or connection.original
+        opening = connection.parent or connection.original
         direction = "out" if connection.mark & FROM_PORT else "in"
         if not rulings.policy.filter(interface.acls, direction).entries:
             return True
-        peer = ends.source if direction == "in" else ends.destination
+        peer = opening.source if direction == "in" else opening.destination
         address = parse_address(peer)
+        # Each bit stands for a peer of the rules that the address alone does not reveal, such as a DNS name.
         bits = rulings.link_local_bits(interface.network, peer)
         if connection.labels and address not in closed():
             bits |= name_bits().get(number_in_label(connection.labels), 0)
         protocol = protocol_number(connection.protocol) or 0
-        port = ends.destination_port
+        port = opening.destination_port
         if protocol in (ICMP, ICMPV6):
-            if ends.icmp:
-                _, port, _ = ends.icmp  # The rules take the ICMP type in place of a port.
+            if opening.icmp:
+                _, port, _ = opening.icmp  # The rules take the ICMP type in place of a port.
             else:
                 port = ECHO[version_of(address)]
         for by_mac in rulings.mac_identities:
@@ -184,22 +193,26 @@ class RevokedConnections(Worker, Watcher):
         }
         for name in self._seen.keys() - applied.keys():
             del self._seen[name]
-        with ExitStack() as checks:  # A topology that keeps failing must not keep the others unchecked.
+        # An ExitStack runs all callbacks even if one raises, so a failing topology cannot block the others.
+        with ExitStack() as checks:
             for name, stored in intent.items():
                 checks.callback(self._check, name, stored)
 
     def _check(self, name: str, stored: Stored) -> None:
         previous = self._seen.get(name)
+        before = None if previous is None else previous.topology
         is_edited = previous is None or previous.generation != stored.generation
-        if is_edited or (previous is not None and previous.joined_nics != stored.joined_nics):
-            before = None if previous is None else previous.topology
-            if is_edited or _has_joining_peers(stored.topology):
-                zones = zones_by_acls(stored, self._loop.host)
-                self._end(stored, find_tightened_zones(before, stored.topology, zones))
+        has_other_vms = previous is not None and previous.joined_nics != stored.joined_nics
+        acls_may_differ = is_edited or (has_other_vms and _has_joining_peers(stored.topology))
+        if acls_may_differ:
+            zones = zones_by_acls(stored, self._loop.host)
+            self._end(stored, find_tightened_zones(before, stored.topology, zones))
+        if is_edited or has_other_vms:
             self._end_translated(stored, before)
         self._seen[name] = stored
 
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
+        """Block the connections that the ACLs deny. `zones` maps the zones to search to their interfaces."""
         snapshot = self._loop.snapshot()
         # A zone that no flow has used, as for a VM that has never run here, is flushed before its first use.
         zones = {zone: end for zone, end in zones.items() if zone in snapshot.holders.zones}

@@ -52,7 +52,7 @@ class StandingLimits:
 
     def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
         """Adapt the limits to the owners of the zones, and return each limited zone's usage and limit."""
-        return self._divide(self._limits.table(), owners, {})
+        return self._divide(self._limits.table(), owners, earlier={})
 
     def check(self) -> float:
         """Do the cheap work between two updates, and return the seconds until the next check.
@@ -67,35 +67,35 @@ class StandingLimits:
     def _divide(
         self, entries: int, owners: Mapping[int, Holder], earlier: Mapping[int, int]
     ) -> dict[int, ZoneCount]:
-        """Divide a number of entries among the zones. With 0 entries, remove all limits."""
+        """Divide a number of entries among the zones. With 0 entries, remove all limits.
+
+        `earlier` has the number of connections that each zone had before the limits began.
+        """
         counts = self._limits.read(self._limited | owners.keys())
         self._counts = counts
-        new_limits = calculate_zone_limits(
-            entries,
-            _tenants(owners),
-            {zone: count.used for zone, count in counts.items()},
-            {zone for zone, holder in owners.items() if Section.ROUTERS.has(holder.owner.entity)},
-            earlier,
-        )
-        old_limits = {zone: count.most for zone, count in counts.items() if count.most}
-        self._limited = old_limits.keys() | new_limits.keys()  # One of the next commands may fail.
-        self._limits.limit(
-            {zone: limit for zone, limit in new_limits.items() if old_limits.get(zone) != limit}
-        )
-        self._limits.lift(old_limits.keys() - new_limits.keys())
-        self._limited = set(new_limits)
+        usage = {zone: count.used for zone, count in counts.items()}
+        router_zones = {zone for zone, holder in owners.items() if Section.ROUTERS.has(holder.owner.entity)}
+        new_limits = calculate_zone_limits(entries, _tenants(owners), usage, router_zones, earlier)
+        self._replace_limits({zone: count.most for zone, count in counts.items() if count.most}, new_limits)
         return {
             zone: count._replace(most=new_limits[zone])
             for zone, count in counts.items()
             if zone in new_limits
         }
 
+    def _replace_limits(self, old: Mapping[int, int], new: Mapping[int, int]) -> None:
+        # If one of the commands fails, any zone of either set may be left with a limit.
+        self._limited = old.keys() | new.keys()
+        self._limits.limit({zone: limit for zone, limit in new.items() if old.get(zone) != limit})
+        self._limits.lift(old.keys() - new.keys())
+        self._limited = set(new)
+
 
 class NoLimits(StandingLimits):
     """Removes the limits that an earlier daemon has set."""
 
     def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
-        return self._divide(0, owners, {})
+        return self._divide(0, owners, earlier={})
 
 
 class LimitsOnDemand(StandingLimits):
@@ -111,7 +111,7 @@ class LimitsOnDemand(StandingLimits):
         self._is_shared = False
         self._is_crowded = False
         # This has the connection count of each zone at the time when the limits began.
-        self._earlier: Mapping[int, int] = {}
+        self._counts_at_start: Mapping[int, int] = {}
         # This has the counts that the kernel still reports after the limits have ended.
         self._shrinking: dict[int, int] = {}
         self._next_census = 0.0
@@ -119,18 +119,19 @@ class LimitsOnDemand(StandingLimits):
     def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
         table = self._limits.table()
         total = self._limits.total()
-        self._is_shared = table > 0 and len(set(_tenants(owners).values())) > 1
-        if not self._is_shared or total < table * (RELIEVED if self._is_crowded else CROWDED):
-            self._divide(0, owners, {})
+        self._is_shared = table > 0 and _has_several_tenants(owners)
+        threshold = RELIEVED if self._is_crowded else CROWDED
+        if not self._is_shared or total < table * threshold:
+            self._divide(0, owners, earlier={})
             self._is_crowded = False
-            self._earlier = {}
+            self._counts_at_start = {}
             self._shrinking = {zone: count.used for zone, count in self._counts.items() if count.used}
             return {}
         if not self._is_crowded:
             self._begin(table, owners)
         if total >= table * NEARLY_FULL and time.monotonic() >= self._next_census:
             self._take_back(table, owners)
-        return self._divide(_rest(table), owners, self._earlier)
+        return self._divide(_entries_to_divide(table), owners, self._counts_at_start)
 
     def check(self) -> float:
         if self._is_crowded or not self._is_shared:
@@ -146,16 +147,16 @@ class LimitsOnDemand(StandingLimits):
         return min(max(seconds, MIN_CHECK_INTERVAL), MAX_CHECK_INTERVAL)
 
     def leave(self, owners: Mapping[int, Holder]) -> None:
-        if len(set(_tenants(owners).values())) > 1 and not self._is_crowded:
+        if _has_several_tenants(owners) and not self._is_crowded:
             table = self._limits.table()
             self._begin(table, owners)
-            self._divide(_rest(table), owners, self._earlier)
+            self._divide(_entries_to_divide(table), owners, self._counts_at_start)
 
     def _begin(self, table: int, owners: Mapping[int, Holder]) -> None:
         """Limit all zones first, because it takes much longer to find out which of them are busy."""
-        self._divide(_rest(table), owners, {})
+        self._divide(_entries_to_divide(table), owners, earlier={})
         self._is_crowded = True
-        self._earlier = kernel_usage.count_by_zone()
+        self._counts_at_start = kernel_usage.count_by_zone()
 
     def _forget_ended_connections(self) -> None:
         """Make the kernel forget the ended connections that it has counted under an earlier limit.
@@ -189,11 +190,18 @@ def create_sharing(mode: str, datapath: str, limits: ZoneLimits) -> StandingLimi
     """Return the limits that the setting `connection_limits` selects for a datapath type."""
     if mode == "off":
         return NoLimits(limits)
-    return LimitsOnDemand(limits) if mode == "auto" and datapath == "system" else StandingLimits(limits)
+    if mode == "auto" and datapath == "system":
+        return LimitsOnDemand(limits)
+    return StandingLimits(limits)
 
 
-def _rest(table: int) -> int:
+def _entries_to_divide(table: int) -> int:
+    """Return the number of entries that are still free when the limits begin."""
     return int(table * (1 - CROWDED))
+
+
+def _has_several_tenants(owners: Mapping[int, Holder]) -> bool:
+    return len(set(_tenants(owners).values())) > 1
 
 
 def _tenants(owners: Mapping[int, Holder]) -> dict[int, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from ipaddress import ip_interface
@@ -45,7 +45,9 @@ class ZoneUser:
     @cached_property
     def addresses(self) -> frozenset[str]:
         interface = self.stored.topology.interface(self.end)
-        return frozenset(str(ip_interface(text).ip) for text in (interface.ip if interface else ()))
+        if interface is None:
+            return frozenset()
+        return frozenset(str(ip_interface(text).ip) for text in interface.ip)
 
     @cached_property
     def acls(self) -> tuple[str, ...]:
@@ -101,16 +103,9 @@ def translating_routers(
             if holder is None or holder.owner != (topology.name, Section.ROUTERS.id(name)):
                 continue
             is_active = name not in shared or translates(topology.name, router.outside or "")
-            floating = set(find_floating_ips_without_forwards(topology, router).values())
             selected: dict[str, ZoneUser] = {}
-            for end, interface in topology.endpoints().items():
-                if interface.network not in router.networks:
-                    continue
-                # A floating IP is translated on the host of its target, and the rest on the active host.
-                is_translated_here = split_end(end).node in local_nodes if end in floating else is_active
-                if not is_translated_here:
-                    continue
-                user = ZoneUser(stored, end, zone, name)
+            for end in _ends_translated_here(stored, name, local_nodes, is_active=is_active):
+                user = ZoneUser(stored, end, zone, router=name)
                 if _matches_query(user, query):
                     selected |= dict.fromkeys(user.addresses, user)
             if selected:
@@ -118,8 +113,30 @@ def translating_routers(
     return routers
 
 
+def _ends_translated_here(
+    stored: Stored, router_name: str, local_nodes: Container[str], *, is_active: bool
+) -> Iterator[str]:
+    """Yield the interfaces behind a router whose connections this host translates.
+
+    A floating IP is translated on the host of its target, and the rest on the router's active host.
+    """
+    topology = stored.topology
+    router = topology.routers[router_name]
+    floating_targets = set(find_floating_ips_without_forwards(topology, router).values())
+    for end, interface in topology.endpoints().items():
+        if interface.network not in router.networks:
+            continue
+        if end in floating_targets:
+            if split_end(end).node in local_nodes:
+                yield end
+        elif is_active:
+            yield end
+
+
 def _selected_topologies(names: HostNames, query: ConnectionQuery) -> list[Stored]:
-    return list(names.intent.values()) if query.topology is None else [names.topology(query.topology)]
+    if query.topology is None:
+        return list(names.intent.values())
+    return [names.topology(query.topology)]
 
 
 def _matches_query(user: ZoneUser, query: ConnectionQuery) -> bool:
@@ -136,9 +153,11 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
     Raise NotFound if the query contains an unknown name.
     """
     topologies = {stored.topology.name: stored for stored in _selected_topologies(names, query)}
-    for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
-        if text is not None:
-            find(text)  # This raises NotFound for an unknown name.
+    # These lookups raise NotFound for an unknown name.
+    if query.tenant is not None:
+        names.tenant(query.tenant)
+    if query.network is not None:
+        names.network(query.network)
     users = [
         ZoneUser(topologies[holder.owner.topology], holder.interface, zone)
         for zone, holder in names.zone_holders.items()
@@ -147,7 +166,8 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
     name = query.interface
     if name is not None:
         users = [user for user in users if _is_named(user, name, user.end, split_end(user.end).node)]
-        if not users and not translating_routers(names, query, lambda *_: True):
+        # An interface without ACLs is still tracked if it is behind NAT, whichever host is active.
+        if not users and not translating_routers(names, query, translates=lambda _topology, _network: True):
             raise _untracked_interface_error(names, name)
     return {user.zone: user for user in users if _matches_query(user, query)}
 

@@ -80,17 +80,12 @@ def switch_service(topology: Topology, network: str, tag: int, ofport: int, owne
     """Return the port and addresses that a bridge needs to forward traffic to a network's dnsmasq."""
     addresses = service_addresses(topology, network)
     mac = mac_number(topology.service_mac(network))
-    return SwitchService(
-        owner,
-        tag,
-        ofport,
-        mac,
-        tuple(
-            ServedAddress(server.address.version, int(server.address), server.routed) for server in addresses
-        ),
-        link_local(mac).address,
-        mac_number(topology.gateway_mac(network)) if any(server.routed for server in addresses) else 0,
+    served = tuple(
+        ServedAddress(server.address.version, int(server.address), server.routed) for server in addresses
     )
+    is_routed = any(server.routed for server in addresses)
+    gateway_mac = mac_number(topology.gateway_mac(network)) if is_routed else 0
+    return SwitchService(owner, tag, ofport, mac, served, link_local(mac).address, gateway_mac)
 
 
 @step(host_layout, local_layout, compare=True)
@@ -111,7 +106,8 @@ def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None
         # guest, where a DHCP client that reads raw frames discards the reply (FreeBSD bug 263229).
         inside = VethEnd(namespace, DEVICE, mtu, mac=mac, addresses=addresses, tx_checksum=False)
         builder.netlink.namespaces[namespace] = NamespaceSpec(owner, frozenset())
-        builder.netlink.veths[link.text] = VethSpec(link, VethEnd(ROOT, namespace, mtu), inside)
+        outside = VethEnd(ROOT, namespace, mtu)  # The device on the bridge is named like the namespace.
+        builder.netlink.veths[link.text] = VethSpec(link, outside, inside)
         builder.add_port(bridge, service_end(network), namespace, OvsPortSpec(owner))
 
 
@@ -143,6 +139,7 @@ def _service_ports(
             continue
         owner = plan.owner(Section.NETWORKS.id(network))
         service = switch_service(plan.topology, network, plan.tags[network], ofport, owner)
+        # The clients are the endpoints on this bridge, and the Linux bridges, which have no service.
         switches = (branch.switch for branch in plan.branches(network, bridge))
         clients = [switch for switch in switches if isinstance(plan.topology.nodes[switch], LinuxBridge)]
         clients += [end for end in plan.attached_ends(network, bridge) if end in plan.ends]

@@ -47,6 +47,13 @@ class ServicePlace(NamedTuple):
     namespace: str
 
 
+class _Clients(NamedTuple):
+    """A copy of the topology with only one network's nodes, and that network's DHCP reservations."""
+
+    part: Topology
+    reservations: tuple[Reservation, ...]
+
+
 def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
     """Return the configuration files of each dnsmasq instance, keyed by the name of its namespace."""
     return compile_changed_services(Items(), topology, index_nodes(topology), network_mtus(topology), places)
@@ -64,6 +71,7 @@ def compile_changed_services(
     The nodes come from `index`, so `topology` does not have to contain them.
     """
     reachable = _reachable_networks(topology)
+    # A dnsmasq also resolves the names in the networks that its own network reaches through a router.
     served = {place.network: reachable.get(place.network, (place.network,)) for place in places}
     clients = {
         name: items.get_group(
@@ -72,10 +80,10 @@ def compile_changed_services(
         for name in set[str]().union(*served.values())
     }
     files = {}
-    for name, together in served.items():
-        part, _ = clients[name]
-        reserved = {network: clients[network][1] for network in together}
-        files[name] = items.get_group(name, _DnsmasqFiles, part, name, mtus[name], reserved, together)
+    for name, named_networks in served.items():
+        part = clients[name].part
+        reserved = {network: clients[network].reservations for network in named_networks}
+        files[name] = items.get_group(name, _DnsmasqFiles, part, name, mtus[name], reserved, named_networks)
     return {
         place.namespace: ServiceSpec(
             Owner(topology.name, Section.NETWORKS.id(place.network)),
@@ -92,8 +100,7 @@ def compile_changed_services(
 
 def _network_clients(
     items: Items, topology: Topology, network: str, members: Sequence[NetworkEndpoint]
-) -> tuple[Topology, tuple[Reservation, ...]]:
-    """Return a copy of the topology with only one network's nodes, and that network's DHCP reservations."""
+) -> _Clients:
     part = topology.model_copy(update={"nodes": {name: node for name, _, node in members}})
     entries = []
     if topology.networks[network].dhcp is not None:
@@ -101,7 +108,7 @@ def _network_clients(
             end = f"{name}:{interface}"
             mac = part.endpoint_mac(end)
             entries.append(items.get(end, build_reservation, end, node.interfaces[interface], mac))
-    return part, with_unique_names(entries)
+    return _Clients(part, with_unique_names(entries))
 
 
 def _reachable_networks(topology: Topology) -> dict[str, tuple[str, ...]]:
@@ -121,14 +128,14 @@ class _DnsmasqFiles:
         topology: Topology,
         name: str,
         mtu: int,
-        known: Mapping[str, tuple[Reservation, ...]],
-        together: Iterable[str],
+        reservations: Mapping[str, tuple[Reservation, ...]],
+        named_networks: Iterable[str],
     ) -> None:
         network = topology.networks[name]
         options = network.dhcp or Dhcp()
         domains = {
             network_name: domain_of(network_name, topology.networks[network_name])
-            for network_name in together
+            for network_name in named_networks
         }
         # Skip IPv6 prefixes shorter than /64, because dnsmasq would fail to start.
         # Topologies from older releases may still contain prefixes shorter than /64.
@@ -140,13 +147,11 @@ class _DnsmasqFiles:
         replies = NetworkReplies(topology, name, mtu)
         routers = replies.routers
         # Each subnet has its own gateway, so a dnsmasq tag identifies the clients of each subnet.
-        tags = (
-            {subnet: f"subnet{number}" for number, subnet in enumerate(routers, 1)}
-            if len(routers) > 1
-            else {}
-        )
+        tags: dict[AnyNetwork, str] = {}
+        if len(routers) > 1:
+            tags = {subnet: f"subnet{number}" for number, subnet in enumerate(routers, 1)}
         self.resolvers = options.resolvers
-        own_reservations = known.get(name, ())
+        own_reservations = reservations.get(name, ())
         clients = client_lines(replies, own_reservations)
         self.reservations = _join_lines(
             items.get(
@@ -157,47 +162,11 @@ class _DnsmasqFiles:
         records = []
         for network_name, domain in domains.items():
             is_own = network_name == name
-            for entry in known.get(network_name, ()):
+            for entry in reservations.get(network_name, ()):
                 if entry.name:
                     records.append(items.get((entry.end, domain), _hosts_lines, entry, domain, is_own))
         self.names = "".join(records)
-        self.settings = _join_lines(
-            [
-                f"# {Owner(topology.name, Section.NETWORKS.id(name)).text}",
-                "no-resolv",
-                "no-hosts",
-                "no-poll",
-                "domain-needed",
-                "no-ping",
-                "dhcp-authoritative",
-                "leasefile-ro",
-                "dhcp-lease-max=65536",
-                "quiet-dhcp",
-                "quiet-dhcp6",
-                "quiet-ra",
-                # Make dnsmasq ignore DHCP client identifiers in lease lookups, as clients can forge them.
-                "dhcp-ignore-clid",
-                # Ignore host names from DHCP clients, so that a client cannot register an arbitrary name.
-                "dhcp-ignore-names",
-                # Do not forward reverse lookups of private addresses to the host's resolvers.
-                # Reverse lookups could reveal the site's internal host names to tenants.
-                "bogus-priv" if "host" in options.resolvers else "",
-                f"interface={DEVICE}",
-                "except-interface=lo",
-                "bind-dynamic",
-                f"server=127.0.0.1#{RELAY_PORT}" if options.resolvers else "",
-                f"domain={domains[name]}",
-                *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
-                *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
-                f"dhcp-duid=0,{topology.service_mac(name)}",
-                *_range_lines(addresses, tags, lease_time_of(network, None)),
-                *_advertisement_lines(
-                    mtu,
-                    [server for server in addresses if server.subnet.version == 6],
-                    default_route=has_default_route(network, None),
-                ),
-            ]
-        )
+        self.settings = _settings_file(topology, name, mtu, domains, addresses, tags)
         ipv6_servers = [f"[{server.address}]" for server in addresses if server.subnet.version == 6]
         self.options = _join_lines(
             [
@@ -207,6 +176,56 @@ class _DnsmasqFiles:
                 *(line for lines in clients.values() for line in lines),
             ]
         )
+
+
+def _settings_file(
+    topology: Topology,
+    name: str,
+    mtu: int,
+    domains: Mapping[str, str],
+    addresses: Sequence[ServiceAddress],
+    tags: Mapping[AnyNetwork, str],
+) -> str:
+    """Return dnsmasq's main file. `domains` has the DNS domain of each network whose names it resolves."""
+    network = topology.networks[name]
+    options = network.dhcp or Dhcp()
+    return _join_lines(
+        [
+            f"# {Owner(topology.name, Section.NETWORKS.id(name)).text}",
+            "no-resolv",
+            "no-hosts",
+            "no-poll",
+            "domain-needed",
+            "no-ping",
+            "dhcp-authoritative",
+            "leasefile-ro",
+            "dhcp-lease-max=65536",
+            "quiet-dhcp",
+            "quiet-dhcp6",
+            "quiet-ra",
+            # Make dnsmasq ignore DHCP client identifiers in lease lookups, as clients can forge them.
+            "dhcp-ignore-clid",
+            # Ignore host names from DHCP clients, so that a client cannot register an arbitrary name.
+            "dhcp-ignore-names",
+            # Do not forward reverse lookups of private addresses to the host's resolvers.
+            # Reverse lookups could reveal the site's internal host names to tenants.
+            "bogus-priv" if "host" in options.resolvers else "",
+            f"interface={DEVICE}",
+            "except-interface=lo",
+            "bind-dynamic",
+            f"server=127.0.0.1#{RELAY_PORT}" if options.resolvers else "",
+            f"domain={domains[name]}",
+            *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
+            *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
+            f"dhcp-duid=0,{topology.service_mac(name)}",
+            *_range_lines(addresses, tags, lease_time_of(network, None)),
+            *_advertisement_lines(
+                mtu,
+                [server for server in addresses if server.subnet.version == 6],
+                default_route=has_default_route(network, None),
+            ),
+        ]
+    )
 
 
 def _join_lines(lines: Iterable[str]) -> str:
@@ -225,7 +244,9 @@ def _reservation_line(reservation: Reservation, domain: str, has_options: bool) 
     name = [f"{reservation.name}.{domain}"] if reservation.name else []
     options = reservation.options
     lease_time = [options.lease_time] if options and options.lease_time else []
-    return ",".join([reservation.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
+    if not ipv4 and not ipv6:
+        return ""
+    return ",".join([reservation.mac, *tags, *ipv4, *ipv6, *name, *lease_time])
 
 
 def _hosts_lines(reservation: Reservation, domain: str, own: bool) -> str:
@@ -258,4 +279,5 @@ def _advertisement_lines(
     if addresses:
         lifetime = ROUTER_LIFETIME if default_route and any(server.routed for server in addresses) else 0
         yield "enable-ra"
+        # The 0 leaves the interval between advertisements at its default.
         yield f"ra-param={DEVICE},mtu:{mtu},0,{lifetime}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -65,37 +65,9 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
             ports=tuple(port.name for port in ports),
         )
         silent = [port for port in ports if port.name not in replying]
-        name_problem = max(Instance(DIRECTORY / port.name).name_problem for port in ports)
-        if not silent and name_problem:
-            yield view(
-                health=Health.DEGRADED,
-                reason=(
-                    f"the DNS rules of network {network} on host {snapshot.host} may block addresses that "
-                    f"were looked up: {name_problem}"
-                ),
-                remedy=f"Check that Open vSwitch runs on host {snapshot.host}, and that /run is not full.",
-            )
-        elif not silent and any(
-            Instance(DIRECTORY / port.name).has_refused_queries(REFUSALS_REMEMBERED) for port in ports
-        ):
-            yield view(
-                health=Health.DEGRADED,
-                reason=(
-                    f"the DNS service of network {network} on host {snapshot.host} refuses queries, because "
-                    f"the endpoints send more than {MAX_QUERY_RATE} per second that are not cached"
-                ),
-                remedy=(
-                    "Find the sender with 'vswitchctl capture', or let the endpoints use a resolver of their "
-                    "own."
-                ),
-            )
-        elif not silent:
-            yield view(health=Health.OK)
-        elif not is_applied(owner.topology, loop.read_intent(), snapshot.last_pass) or all(
-            _is_starting(port.name, addresses[port.name])
-            or port.name not in loop.snapshot().last_pass.desired.services
-            for port in silent
-        ):
+        if not silent:
+            yield _judge_replying_service(view, ports, network, snapshot.host)
+        elif _is_in_transition(loop, snapshot, owner, {port.name: addresses[port.name] for port in silent}):
             yield view(
                 health=Health.INACTIVE,
                 reason=(
@@ -115,6 +87,50 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
                 cause=dhcp_cause(snapshot.host, owner.topology, network),
                 blocks=tuple(Blockage(bridge=port.bridge, port=port.name) for port in silent),
             )
+
+
+def _judge_replying_service(
+    view: partial[HealthView], ports: Sequence[PortKey], network: str, host: str
+) -> HealthView:
+    """Return the health of a network whose dnsmasq instances all reply."""
+    # The maximum is '' only if no instance has a problem.
+    name_problem = max(Instance(DIRECTORY / port.name).name_problem for port in ports)
+    if name_problem:
+        return view(
+            health=Health.DEGRADED,
+            reason=(
+                f"the DNS rules of network {network} on host {host} may block addresses that "
+                f"were looked up: {name_problem}"
+            ),
+            remedy=f"Check that Open vSwitch runs on host {host}, and that /run is not full.",
+        )
+    if any(Instance(DIRECTORY / port.name).has_refused_queries(REFUSALS_REMEMBERED) for port in ports):
+        return view(
+            health=Health.DEGRADED,
+            reason=(
+                f"the DNS service of network {network} on host {host} refuses queries, because "
+                f"the endpoints send more than {MAX_QUERY_RATE} per second that are not cached"
+            ),
+            remedy=(
+                "Find the sender with 'vswitchctl capture', or let the endpoints use a resolver of their own."
+            ),
+        )
+    return view(health=Health.OK)
+
+
+def _is_in_transition(
+    loop: LoopHandle, snapshot: HealthSnapshot, owner: Owner, silent: Mapping[str, str]
+) -> bool:
+    """Check whether a change, a start or a removal explains the silence of all the `silent` services.
+
+    `silent` maps the name of each service to the address that was probed.
+    """
+    if not is_applied(owner.topology, loop.read_intent(), snapshot.last_pass):
+        return True
+    return all(
+        _is_starting(name, address) or name not in loop.snapshot().last_pass.desired.services
+        for name, address in silent.items()
+    )
 
 
 def _service_address(desired: DesiredState, owner: Owner, port: PortKey) -> str:

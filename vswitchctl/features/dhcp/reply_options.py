@@ -28,6 +28,9 @@ The values assume a 576-byte reply that already holds dnsmasq's standard options
 free_space in src/rfc2131.c of dnsmasq 2.90.
 """
 
+_OPTION_HEADER_BYTES: Final = 2
+"""Each option begins with one byte for its number and one for its length."""
+
 _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME, option.REBINDING_TIME)
 
 
@@ -41,6 +44,18 @@ class Reply(NamedTuple):
     lacks_routes: bool
 
 
+class _Route(NamedTuple):
+    destination: IPv4Network
+    via: str
+
+
+class _EncodedRoutes(NamedTuple):
+    """The option with the static routes, and whether it was too small for all of them."""
+
+    encoded: Encoded
+    is_truncated: bool
+
+
 class NetworkReplies:
     """Calculates the DHCP options that the clients of one network receive."""
 
@@ -51,12 +66,13 @@ class NetworkReplies:
         self._settings = self._network.dhcp or Dhcp()
         self._domain = domain_of(name, self._network)
         self._router = router_of(topology).get(name)
-        self._cached_routes: dict[object, tuple[Encoded, bool]] = {}
+        self._cached_routes: dict[object, _EncodedRoutes] = {}
         self.routers = client_routers(topology, name)
 
     @cached_property
     def fullest_subnet(self) -> AnyNetwork | None:
         """Return the IPv4 subnet for which the static routes take the most space in a DHCP reply."""
+        # Prefer a subnet that has a router, and among those the one with the shortest prefix.
         return min(
             self.routers, key=lambda subnet: (not self.routers[subnet], subnet.prefixlen), default=None
         )
@@ -84,7 +100,8 @@ class NetworkReplies:
         routes, lacks_routes = self._cached_routes[key]
         if routes.text and (self._settings.routes or not wants_default):
             options.setdefault(option.ROUTES, routes)
-        return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
+        smallest_first = sorted(options, key=lambda number: options[number].size)
+        return Reply({number: options[number] for number in smallest_first}, lacks_routes)
 
     def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
         """Return the networks that a node reaches through interfaces other than `end`.
@@ -114,6 +131,7 @@ class NetworkReplies:
 
     def first_without_room(self, reply: Reply, name_length: int, *, with_fqdn: bool) -> int | None:
         """Return the first option that does not fit into a reply of 576 bytes, or None if all options fit."""
+        # These are the sizes in bytes of the options that dnsmasq adds by itself.
         automatic = {
             option.DNS_SERVERS: 4,
             option.DOMAIN_NAME: len(self._domain) + 1,
@@ -124,12 +142,15 @@ class NetworkReplies:
         for number, value in reversed(list(reply.options.items())):
             if value.text and number not in _IN_EVERY_REPLY:
                 sizes[number] = value.size
+        # Put each option into the first field that still has room for it.
         rooms = list(_FIELD_ROOMS)
         for number, size in sizes.items():
-            field = next((index for index, room in enumerate(rooms) if size + 2 <= room), None)
+            field = next(
+                (index for index, room in enumerate(rooms) if size + _OPTION_HEADER_BYTES <= room), None
+            )
             if field is None:
                 return number
-            rooms[field] -= size + 2
+            rooms[field] -= size + _OPTION_HEADER_BYTES
         return None
 
     @cached_property
@@ -137,37 +158,38 @@ class NetworkReplies:
         return _servable_options(self._settings, self._domain)
 
     @cached_property
-    def _declared_routes(self) -> list[tuple[IPv4Network, str]]:
+    def _declared_routes(self) -> list[_Route]:
         """Return the network's routes without duplicates. A default route comes first."""
-        routes = dict.fromkeys((IPv4Network(route.to), route.via) for route in self._settings.routes)
-        return sorted(routes, key=lambda route: route[0] != _DEFAULT)
+        routes = dict.fromkeys(_Route(IPv4Network(route.to), route.via) for route in self._settings.routes)
+        return sorted(routes, key=lambda route: route.destination != _DEFAULT)
 
     def _routes(
         self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
-    ) -> tuple[Encoded, bool]:
-        """Encode static routes until the DHCP option is full. Also return whether routes were left out."""
+    ) -> _EncodedRoutes:
+        """Encode static routes until the DHCP option is full."""
         text = ""
         size = 0
         for destination, via in self._all_routes(subnet, routers, wants_default, reached):
-            longer = f"{text},{destination},{via}".lstrip(",")
-            larger = size + route_size(destination)
-            if larger > option.MAX_OPTION_BYTES or len(longer) > option.MAX_VALUE_CHARACTERS:
-                return Encoded(text, size), True
-            text = longer
-            size = larger
-        return Encoded(text, size), False
+            next_text = f"{text},{destination},{via}".lstrip(",")
+            next_size = size + route_size(destination)
+            if next_size > option.MAX_OPTION_BYTES or len(next_text) > option.MAX_VALUE_CHARACTERS:
+                return _EncodedRoutes(Encoded(text, size), is_truncated=True)
+            text = next_text
+            size = next_size
+        return _EncodedRoutes(Encoded(text, size), is_truncated=False)
 
     def _all_routes(
         self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
-    ) -> Iterator[tuple[IPv4Network, str]]:
+    ) -> Iterator[_Route]:
         declared = self._declared_routes
         if wants_default:
             # Include the default route: a client with static routes ignores DHCP option 3 (RFC 3442).
-            if routers and not (declared and declared[0][0] == _DEFAULT):
-                yield _DEFAULT, routers.partition(",")[0]
+            if routers and not (declared and declared[0].destination == _DEFAULT):
+                first_router, _, _ = routers.partition(",")
+                yield _Route(_DEFAULT, first_router)
             yield from declared
             return
-        yield from (route for route in declared if route[0] != _DEFAULT)
+        yield from (route for route in declared if route.destination != _DEFAULT)
         gateway = routed_subnets(self._network).get(subnet)
         if self._router is None or gateway is None:
             return
@@ -181,7 +203,7 @@ class NetworkReplies:
                     and routed_subnet != subnet
                     and not any(wider != _DEFAULT and routed_subnet.subnet_of(wider) for wider, _ in declared)
                 ):
-                    yield routed_subnet, str(gateway)
+                    yield _Route(routed_subnet, str(gateway))
 
 
 def search_list(settings: Dhcp, domain: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
 from vswitchctl.compiler.feature_hooks import CompileHooks
@@ -22,20 +23,29 @@ def _names(policy: Topology) -> Mapping[str, Sequence[str]]:
 
 @step(_names, layout_settings, HOST_GUARD, compare=True)
 def _closed(names: Mapping[str, Sequence[str]], settings: Topology, guard: HostGuard) -> tuple[str, ...]:
+    """Return the subnets that no DNS rule may open, or nothing if no ACL has a DNS rule."""
     hosts = *guard.own, *guard.peers, *guard.published, *guard.private
     return closed_subnets(settings, hosts) if names else ()
 
 
 @step(_closed, node_index, compare=True)
 def _closed_by_bridge(closed: tuple[str, ...], index: NodeIndex) -> dict[str, tuple[str, ...]]:
-    nodes = index.infrastructure.items() if closed else ()
-    return {name: closed for name, node in nodes if type(node) is Bridge}
+    if not closed:
+        return {}
+    return {name: closed for name, node in index.infrastructure.items() if type(node) is Bridge}
 
 
-def _policy_of(members: Sequence[NetworkEndpoint]) -> tuple[set[str], bool]:
-    """Return the ACLs of a network's interfaces, and whether one of them is in audit mode."""
+class _NetworkPolicy(NamedTuple):
+    """The ACLs of a network's interfaces, and whether one of the interfaces is in audit mode."""
+
+    acls: set[str]
+    is_audited: bool
+
+
+def _policy_of(members: Sequence[NetworkEndpoint]) -> _NetworkPolicy:
     interfaces = [node.interfaces[name] for _, name, node in members]
-    return {acl for nic in interfaces for acl in nic.acls}, any(nic.audit for nic in interfaces)
+    acls = {acl for interface in interfaces for acl in interface.acls}
+    return _NetworkPolicy(acls, is_audited=any(interface.audit for interface in interfaces))
 
 
 @step(ITEMS, _names, _closed, layout_settings, node_index, TAGS, compare=True)
@@ -52,13 +62,19 @@ def name_rules(
     for name, network in settings.networks.items():
         if network.dhcp is None:
             continue
-        used, is_audited = items.get(name, _policy_of, index.members.get(name, ()))
-        acls = used.union(*(group.acls for group in network.portgroups.values()))
+        # `items.get` caches the result of `_policy_of` for each network.
+        interface_acls, is_audited = items.get(name, _policy_of, index.members.get(name, ()))
+        acls = interface_acls.union(*(group.acls for group in network.portgroups.values()))
         patterns = tuple(sorted({pattern for acl in acls for pattern in names.get(acl, ())}))
         only_listed = network.dhcp.forward == "listed"
         if patterns or only_listed or is_audited:
             rules[name] = NameRules(
-                network.tenant, tags[name], patterns, only_listed, is_audited, closed if patterns else ()
+                tenant=network.tenant,
+                tag=tags[name],
+                patterns=patterns,
+                only_listed=only_listed,
+                is_audited=is_audited,
+                closed=closed if patterns else (),
             )
     return rules
 

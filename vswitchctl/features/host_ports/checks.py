@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_interface
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
@@ -17,13 +17,28 @@ MAX_ADDRESSES: Final = 8
 """The filter of a host port tests each address, and a jump in classic BPF can skip only 255 instructions."""
 
 
-def _interfaces(subject: Subject) -> Iterator[tuple[str, str, Interface, Path]]:
-    """Yield the node, the device, the settings and the key path of each interface of a host port."""
+class _HostInterface(NamedTuple):
+    node: str
+    device: str
+    settings: Interface
+    path: Path
+
+
+class _Route(NamedTuple):
+    """A subnet that a host reaches through the interface `end` of a host port."""
+
+    host: str | None
+    end: str
+    subnet: IPv4Network | IPv6Network
+
+
+def _interfaces(subject: Subject) -> Iterator[_HostInterface]:
+    """Yield each interface of each host port."""
     for name, node in subject.topology.nodes.items():
         if type(node) is not HostPort:
             continue
         for device, interface in node.interfaces.items():
-            yield name, device, interface, ("nodes", name, "interfaces", device)
+            yield _HostInterface(name, device, interface, path=("nodes", name, "interfaces", device))
 
 
 def check_interfaces(subject: Subject) -> Iterator[Issue]:
@@ -51,7 +66,8 @@ def check_inbound_rules(subject: Subject) -> Iterator[Issue]:
     acls = subject.topology.acls
     for _, _, interface, path in _interfaces(subject):
         directions = {rule.direction for name in interface.acls for rule in acls.get(name, ())}
-        if "in" not in directions and acls.keys() >= set(interface.acls):
+        all_acls_exist = acls.keys() >= set(interface.acls)
+        if all_acls_exist and "in" not in directions:
             yield Issue(
                 path,
                 "an interface of a host port needs an ACL with an inbound rule, because endpoints could "
@@ -67,6 +83,7 @@ def check_devices(subject: Subject) -> Iterator[Issue]:
     if not interfaces:
         return
     hosts = placement(subject.topology)
+    # This maps a pair (host, device) to the words that name the device's first user.
     users = {(name, host.underlay): f"host '{name}'" for name, host in subject.topology.hosts.items()}
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Uplink):
@@ -103,9 +120,9 @@ def check_subnets(subject: Subject) -> Iterator[Issue]:
     tunnel_addresses = [
         (name, ip_interface(host.address).ip) for name, host in subject.topology.hosts.items() if host.address
     ]
-    earlier: list[tuple[str | None, str, IPv4Network | IPv6Network]] = []
+    earlier: list[_Route] = []
     for name, device, interface, path in interfaces:
-        subnets = {ip_interface(address).network: None for address in interface.ip}
+        subnets = list(dict.fromkeys(ip_interface(address).network for address in interface.ip))
         for subnet in subnets:
             for host, end, other in earlier:
                 if host == hosts.get(name) and other.version == subnet.version and other.overlaps(subnet):
@@ -115,7 +132,7 @@ def check_subnets(subject: Subject) -> Iterator[Issue]:
                 if address in subnet:
                     message = f"the subnet {subnet} contains the tunnel address of host '{host}'"
                     yield Issue((*path, "ip"), message, "use another subnet, or remove the host port")
-        earlier += [(hosts.get(name), f"{name}:{device}", subnet) for subnet in subnets]
+        earlier += [_Route(hosts.get(name), f"{name}:{device}", subnet) for subnet in subnets]
 
 
 HOOKS = CheckHooks(

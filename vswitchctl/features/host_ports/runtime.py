@@ -23,10 +23,16 @@ def wanted_dns(topology: Topology) -> Iterator[tuple[Owner, str, LinkDns]]:
         if type(node) is not HostPort:
             continue
         for device, interface in node.interfaces.items():
-            services = service_addresses(topology, interface.network) if node.resolve_names else ()
-            domain = domain_of(interface.network, topology.networks[interface.network]) if services else ""
-            dns = LinkDns(tuple(str(service.address) for service in services), domain)
+            dns = LinkDns(servers=(), domain="")
+            if node.resolve_names:
+                dns = _network_dns(topology, interface.network)
             yield Owner(topology.name, interface_id(name, device)), device, dns
+
+
+def _network_dns(topology: Topology, network: str) -> LinkDns:
+    servers = tuple(str(service.address) for service in service_addresses(topology, network))
+    domain = domain_of(network, topology.networks[network]) if servers else ""
+    return LinkDns(servers, domain)
 
 
 class HostPortNames(HostSetting[str, LinkDns]):
@@ -54,9 +60,10 @@ class HostPortNames(HostSetting[str, LinkDns]):
 
     def read(self, wanted: Mapping[str, LinkDns], inputs: SettingInputs) -> Mapping[str, LinkDns]:
         if not resolved.is_running():
-            return wanted
+            return wanted  # Report no difference, because there is no resolver to configure.
         indexes = {device: resolved.find_index(device) for device in wanted}
         self._configured.intersection_update(indexes.values())
+        # A device that is left out of the result counts as different, so `apply` configures it.
         observed = {}
         for device, index in indexes.items():
             if index is None:  # The reconcile pass reports a missing device.

@@ -61,6 +61,7 @@ def check_lan_links(subject: Subject) -> Iterator[Issue]:
 
 def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
     """Check that networks and VLAN tags map one-to-one on each physical LAN."""
+    # Both dictionaries keep the first use on each LAN, with which later uses must agree.
     tags: dict[tuple[str | None, str], int] = {}
     networks: dict[tuple[str | None, int], str] = {}
     nodes = subject.topology.nodes.items()
@@ -93,7 +94,8 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
     for name, node in nodes.items():
         if not isinstance(node, Uplink):
             continue
-        for network in node.trunk if node.network is None else (node.network,):
+        carried_networks = list(node.trunk) if node.network is None else [node.network]
+        for network in carried_networks:
             lan = wires.lans.get(network, {}).get(name, "")
             bridge = wires.attached.get(network, {}).get(name, "")
             used_uplink = wires.members(network).get((bridge, lan), name)
@@ -118,6 +120,7 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
                     f"key 'lan' of both. Otherwise, write 'lan: {SEPARATE}' on each uplink"
                 )
                 yield Issue(("nodes", name), message, remedy, "warning")
+            # An uplink that is on no known LAN gets a placeholder that equals no other LAN.
             earlier_uplinks[name] = lan or f"uplink {name}"
 
 
@@ -132,6 +135,7 @@ def check_implied_lans(subject: Subject) -> Iterator[Issue]:
     component_of = {name: number for number, names in enumerate(connected_switches) for name in names}
     reported_groups = set[frozenset[str]]()
     for network, lans in wires.lans.items():
+        # Group the uplinks without a `lan` key that share an implied LAN and a set of linked switches.
         groups = defaultdict[tuple[str, int], list[str]](list)
         for uplink, lan in lans.items():
             node = nodes[uplink]
@@ -142,9 +146,10 @@ def check_implied_lans(subject: Subject) -> Iterator[Issue]:
             if len(uplinks) < 2 or frozenset(uplinks) in reported_groups:
                 continue
             reported_groups.add(frozenset(uplinks))
-            first, *other_uplinks = uplinks
+            first, second, *_ = uplinks
+            _, _, vlan = lan.partition(":")  # The name of an implied LAN ends with its VLAN ID.
             message = (
-                f"uplinks '{first}' and '{other_uplinks[0]}' both use VLAN {lan.partition(':')[2]} for "
+                f"uplinks '{first}' and '{second}' both use VLAN {vlan} for "
                 f"network '{network}', so vswitchctl assumes that they share a LAN. The network's frames "
                 "travel between the two hosts over that LAN instead of a tunnel"
             )

@@ -34,14 +34,17 @@ def _vlan_responders(
     """
     responders = {}
     for name in uplinks.keys() & local.nodes.keys():
-        vids = tuple(
-            uplinks[name].trunk.get(network)
-            for network, lans in sorted(plan.links.lans.items())
-            if name in lans and any(other != name and lan == lans[name] for other, lan in lans.items())
-        )
+        vids = []
+        for network, lan_of in sorted(plan.links.lans.items()):
+            if name in lan_of and _shares_lan(name, lan_of):
+                vids.append(uplinks[name].trunk.get(network))  # None stands for the untagged network.
         if vids:
-            responders[name] = VlanResponder(vlan_probe_station(plan.topology.name, name), vids)
+            responders[name] = VlanResponder(vlan_probe_station(plan.topology.name, name), tuple(vids))
     return responders
+
+
+def _shares_lan(uplink: str, lan_of: Mapping[str, str]) -> bool:
+    return any(other != uplink and lan == lan_of[uplink] for other, lan in lan_of.items())
 
 
 @step(routing_layout, switch_links, host_wiring)
@@ -56,6 +59,7 @@ def _lan_uplinks(topology: Topology, links: LinkIndex, wiring: Wiring) -> dict[P
     local_ports = {}
     for (bridge, end), key in wiring.ports.items():
         if end in uplinks:
+            # An uplink with several devices is represented by the port of its bond.
             local_ports[end] = bridge, wiring.bonds.get((bridge, end), key)
     if not local_ports:
         return {}

@@ -32,7 +32,10 @@ def received_heartbeats(
     received = {}
     for key, sender_ids in by_port.items():
         spec = wiring.ovs.ports.get(key)
-        ofport = None if spec is None else numbers.get((key.bridge, Section.NODES.name_of(spec.owner.entity)))
+        if spec is None:
+            continue
+        uplink = Section.NODES.name_of(spec.owner.entity)
+        ofport = numbers.get((key.bridge, uplink))
         if ofport is not None:
             received[key.bridge, ofport] = sender_ids
     return received
@@ -70,9 +73,10 @@ def bridge_gateways(
         state = election.of(contest.own.uplink)
         heard = received.get((bridge, gateway.ofport), frozenset())
         is_elected = rank_candidates(contest, state, heard)[0] == contest.own
-        answers = is_elected
-        if state.is_pinned:
-            answers = contest.network in state.active or (is_elected and is_undisputed(contest, state, heard))
+        if not state.is_pinned:
+            return replace(gateway, answers=is_elected, is_leaving=False)
+        # A pinned uplink keeps the gateways that it runs, and takes another only if it is undisputed.
+        answers = contest.network in state.active or (is_elected and is_undisputed(contest, state, heard))
         return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
 
     return {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
@@ -67,7 +68,7 @@ class LanPlan:
         self._topology = topology
         self._tags = tags
         orders, watched = lan_gateways(topology, links)
-        self._places: list[_GatewayLocation] = []
+        self._locations: list[_GatewayLocation] = []
         hosts = placement(topology) if orders else {}
         outside = outside_networks(topology)
         for network, order in orders.items():
@@ -84,9 +85,12 @@ class LanPlan:
                 contest = None
                 if uplink in candidates:
                     contest = Contest(
-                        network, tuple(candidates.values()), candidates[uplink], network in outside
+                        network,
+                        order=tuple(candidates.values()),
+                        own=candidates[uplink],
+                        translates=network in outside,
                     )
-                self._places.append(_GatewayLocation(bridge, uplink, network, contest))
+                self._locations.append(_GatewayLocation(bridge, uplink, network, contest))
         self.watched: dict[str, tuple[str, str]] = {}
         """The bridge of each local uplink that sends heartbeats, and the network of its heartbeat port."""
         for uplink, network in watched.items():
@@ -97,9 +101,9 @@ class LanPlan:
     def amend_memberships(self, memberships: Memberships) -> None:
         """Mark the uplink VLANs that have a gateway, and add each heartbeat port to its VLAN."""
         gateway_tags = defaultdict[tuple[str, str], set[int]](set)
-        for place in self._places:
-            for end in (place.uplink, HOST_END.format(place.uplink)):
-                gateway_tags[place.bridge, end].add(self._tags[place.network])
+        for location in self._locations:
+            for end in (location.uplink, HOST_END.format(location.uplink)):
+                gateway_tags[location.bridge, end].add(self._tags[location.network])
         for port, tags in gateway_tags.items():
             memberships[port] = [member._replace(gateway=member.tag in tags) for member in memberships[port]]
         for uplink, (bridge, network) in self.watched.items():
@@ -108,24 +112,27 @@ class LanPlan:
 
     def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[tuple[LanGateway, Contest | None]]:
         """Yield the gateways on a bridge's uplinks. Skip uplinks without an OpenFlow port number."""
-        for place in self._places:
-            ofport = ofports.get((bridge, place.uplink))
-            if place.bridge == bridge and ofport is not None:
-                yield self._gateway(place, ofport), place.contest
+        for location in self._locations:
+            ofport = ofports.get((bridge, location.uplink))
+            if location.bridge == bridge and ofport is not None:
+                yield self._gateway(location, ofport), location.contest
 
-    def _gateway(self, place: _GatewayLocation, ofport: int) -> LanGateway:
+    def _gateway(self, location: _GatewayLocation, ofport: int) -> LanGateway:
         topology = self._topology
-        network = place.network
+        network = location.network
         gateways = routed_subnets(topology.networks[network]).values()
+        preferred_peers = None
+        if location.contest is not None:
+            preferred_peers = frozenset(peer.mark for peer in location.contest.earlier)
         return LanGateway(
             owner=Owner(topology.name, Section.NETWORKS.id(network)),
             tag=self._tags[network],
             ofport=ofport,
-            vid=self._vid(place.uplink, network),
+            vid=self._vid(location.uplink, network),
             gateway=mac_number(topology.gateway_mac(network)),
-            mac=mac_number(topology.lan_gateway_mac(network, place.uplink)),
+            mac=mac_number(topology.lan_gateway_mac(network, location.uplink)),
             addresses=tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
-            before=None if place.contest is None else frozenset(peer.mark for peer in place.contest.earlier),
+            before=preferred_peers,
         )
 
     def _vid(self, uplink: str, network: str) -> int | None:
@@ -149,7 +156,9 @@ class LanPlan:
 
         Hosts with release 0.9.0 listen only in the network of the heartbeat port, so it is added for them.
         """
-        contests = {place.network: place.contest for place in self._places if place.uplink == uplink}
+        contests = {
+            location.network: location.contest for location in self._locations if location.uplink == uplink
+        }
         _, port_network = self.watched[uplink]
         networks = contests.keys() & election.of(uplink).heartbeat_networks
         if not networks:
@@ -158,6 +167,12 @@ class LanPlan:
         if election.has_older_peers:
             networks.add(port_network)
         return networks & contests.keys()
+
+
+class _HeartbeatSender(NamedTuple):
+    uplink: str
+    bridge: str
+    heartbeat_id: int
 
 
 @step(routing_layout, ELECTIONS, compare=True)
@@ -174,20 +189,20 @@ def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str
 @step(_all_heartbeat_uplinks, local_layout, own_election, compare=True)
 def heartbeat_uplinks(
     uplinks: Sequence[tuple[str, str]], local: Topology, election: Election
-) -> list[tuple[str, str, int]]:
-    """Return (uplink, bridge, heartbeat ID) for each local uplink that takes part in gateway failover."""
+) -> list[_HeartbeatSender]:
+    """Return each local uplink that takes part in gateway failover."""
     senders = []
     for uplink, bridge in uplinks:
         if uplink in local.nodes:
             state = election.of(uplink)
-            sender = heartbeat_id(mark(local.name, uplink), state.standing, state.unfit)
-            senders.append((uplink, bridge, sender))
+            sender_id = heartbeat_id(mark(local.name, uplink), state.standing, state.unfit)
+            senders.append(_HeartbeatSender(uplink, bridge, sender_id))
     return senders
 
 
-def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str, int]]) -> None:
-    for uplink, bridge, sender in uplinks:
-        _add_heartbeat_ports(builder, uplink, bridge, sender)
+def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[_HeartbeatSender]) -> None:
+    for uplink, bridge, sender_id in uplinks:
+        _add_heartbeat_ports(builder, uplink, bridge, sender_id)
 
 
 def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str, sender_id: int) -> None:

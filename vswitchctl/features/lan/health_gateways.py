@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.causes import uplink_causes
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
@@ -91,7 +91,8 @@ class GatewayObserver:
                         _silent_peers(_with_seat(gateway, seat), seat.heard(loop_snapshot))
                     )
             seconds = deadline - time.monotonic()
-            if missing <= self._missing or seconds <= 0 or self._loop.stopping:
+            has_new_silent_peers = not missing <= self._missing
+            if not has_new_silent_peers or seconds <= 0 or self._loop.stopping:
                 self._missing = missing
                 return loop_snapshot
             loop_snapshot = self._loop.wait(loop_snapshot, seconds)
@@ -149,6 +150,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
                 vlan_cause(topology.name, network),
             ),
         )
+    # A standby host takes over when the heartbeats of a preferred host stop, even if that host still runs.
     for peer in _silent_peers(gateway, heard):
         is_alive = peer.uplink in reach.unheard and (network, peer.uplink) in reach.reached
         if is_active and contest.translates and is_alive and peer in contest.earlier:
@@ -172,6 +174,53 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     return judge_gateway(topology, gateway, heard, state, is_active)
 
 
+class _Fault(NamedTuple):
+    """The peers that cannot take a gateway over, how that shows, and what to do about it."""
+
+    peers: list[Candidate]
+    symptom: str
+    remedy: str
+
+
+def _name_hosts(peers: Sequence[Candidate]) -> str:
+    hosts = sorted({peer.host for peer in peers})
+    return f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
+
+
+def _find_worst_fault(
+    gateway: Gateway, host: str, silent: list[Candidate], state: UplinkElection, is_active: bool
+) -> _Fault | None:
+    """Return the most serious fault that `host` sees. It receives no heartbeats from the `silent` peers."""
+    if silent:
+        silent_hosts = {peer.host for peer in silent}
+        sender = "its other uplink" if silent_hosts == {host} else _name_hosts(silent)
+        role = "the active gateway host" if is_active else "a standby host"
+        ends = ", ".join(sorted({host, *silent_hosts}))
+        return _Fault(
+            silent,
+            symptom=f"host {host}, {role}, receives no heartbeats from {sender}",
+            remedy=f"Check the connection to the LAN on {ends}. {_FORWARD_HEARTBEATS}",
+        )
+    unreached = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.unreached]
+    if unreached:
+        return _Fault(
+            unreached,
+            symptom=f"host {host} does not reach {_name_hosts(unreached)} in this network",
+            remedy="Allow the network's VLAN on the physical switches.",
+        )
+    stopped = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.stopped]
+    if stopped:
+        names = _name_hosts(stopped)
+        role = "the active gateway host" if is_active else "standby host"
+        return _Fault(
+            stopped,
+            symptom=f"{role} {host} gets no reply from the daemon on {names}, so the gateway cannot fail "
+            f"over to {names}",
+            remedy=f"Start the daemon on {names}: systemctl start vswitchctl",
+        )
+    return None
+
+
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: Collection[int], state: UplinkElection, is_active: bool
 ) -> HealthView:
@@ -181,45 +230,24 @@ def judge_gateway(
     if local is None or not gateway.peers:
         return view(health=Health.OK)
     silent = _silent_peers(gateway, heard)
-    unreached = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.unreached]
-    stopped = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.stopped]
-    # Report only the most serious kind of fault.
-    lost = silent or unreached or stopped
-    if not lost:
+    fault = _find_worst_fault(gateway, local.host, silent, state, is_active)
+    if fault is None:
         reason = (
             f"host {local.host} is the active gateway host of network {gateway.network}"
             if is_active
             else f"host {local.host} is a standby host of network {gateway.network}"
         )
         return view(health=Health.OK, reason=reason)
-    hosts = sorted({peer.host for peer in lost})
-    names = f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
-    if silent:
-        sender = "its other uplink" if hosts == [local.host] else names
-        role = "the active gateway host" if is_active else "a standby host"
-        symptom = f"host {local.host}, {role}, receives no heartbeats from {sender}"
-        ends = ", ".join(sorted({local.host, *hosts}))
-        remedy = f"Check the connection to the LAN on {ends}. {_FORWARD_HEARTBEATS}"
-    elif unreached:
-        symptom = f"host {local.host} does not reach {names} in this network"
-        remedy = "Allow the network's VLAN on the physical switches."
-    else:
-        role = "the active gateway host" if is_active else "standby host"
-        symptom = (
-            f"{role} {local.host} gets no reply from the daemon on {names}, so the gateway cannot fail over "
-            f"to {names}"
-        )
-        remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
     # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
-    suspects = [*lost, local] if len(silent) == len(gateway.peers) else lost
+    suspects = [*fault.peers, local] if len(silent) == len(gateway.peers) else fault.peers
     networks = sorted({gateway.network, *state.heartbeat_networks})
     causes: list[str] = []
     for suspect in suspects:
         causes += uplink_causes(topology, suspect.host, suspect.uplink)
     return view(
         health=Health.DEGRADED,
-        reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {symptom}",
-        remedy=remedy,
+        reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {fault.symptom}",
+        remedy=fault.remedy,
         cause=f"heartbeats:{topology.name}",
         explained_by=(*causes, *(vlan_cause(topology.name, network) for network in networks)),
     )

@@ -95,13 +95,14 @@ class VlanObserver:
         results = self._probe(snapshot, [path for path in paths if _has_flows(snapshot, path.uplink)])
         self._loop.submit(SILENT_VLANS, frozenset(key for key, replied in results.items() if not replied))
         self._has_replied |= {key for key, replied in results.items() if replied}
+        # Forget the paths that are no longer probed.
         self._has_replied &= {path.key for path in paths}
         by_uplink = defaultdict[tuple[str, str], list[VlanPath]](list)
         for path in paths:
             by_uplink[path.uplink.topology, path.uplink.name].append(path)
-        for (topology, _), own_paths in by_uplink.items():
-            source = own_paths[0].uplink.source(snapshot.intent[topology])
-            for view in judge_vlans(own_paths, results):
+        for (topology, _), uplink_paths in by_uplink.items():
+            source = uplink_paths[0].uplink.source(snapshot.intent[topology])
+            for view in judge_vlans(uplink_paths, results):
                 yield view.model_copy(update={"source": source})
 
     def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
@@ -121,24 +122,29 @@ class VlanObserver:
         older_hosts = {host for host, peer in peers.items() if peer.is_older}
         silent = [path for path in silent if path.peer.host not in older_hosts]
         retries = probe(silent, SECOND_TIMEOUT)
-        failed = [
-            path
-            for path in silent
-            if retries.get(path.key) is False
-            and (
-                path.key in self._has_replied
-                or peers[path.peer.host].has_applied(snapshot.intent[path.uplink.topology])
-            )
-        ]
         results |= {key: True for key, replied in retries.items() if replied}
+        failed = []
+        for path in silent:
+            if retries.get(path.key) is not False:
+                continue  # The retry was answered, or has no result.
+            stored = snapshot.intent[path.uplink.topology]
+            if path.key in self._has_replied or peers[path.peer.host].has_applied(stored):
+                failed.append(path)
         reached_hosts = {path.peer.host for path in paths if path.key in results}
         unasked_hosts = {path.peer.host for path in failed} - peers.keys()
-        downgraded_hosts = self._readiness.find_older(unasked_hosts & reached_hosts)
-        # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
-        suspects = self._readiness.ask(unasked_hosts - reached_hosts)
-        dead_hosts = {host for host, peer in suspects.items() if not peer.parts}
-        excused = downgraded_hosts | dead_hosts
+        excused = self._find_excused_hosts(unasked_hosts, reached_hosts)
         return results | {path.key: False for path in failed if path.peer.host not in excused}
+
+    def _find_excused_hosts(self, silent_hosts: set[str], reached_hosts: set[str]) -> set[str]:
+        """Return the hosts whose silence in a VLAN is no fault of the physical switches.
+
+        `reached_hosts` have replied in at least one VLAN.
+        """
+        downgraded_hosts = self._readiness.find_older(silent_hosts & reached_hosts)
+        # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
+        suspects = self._readiness.ask(silent_hosts - reached_hosts)
+        dead_hosts = {host for host, peer in suspects.items() if not peer.parts}
+        return {*downgraded_hosts, *dead_hosts}
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
@@ -165,6 +171,7 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
         by_network[path.network].append(path)
         by_peer[path.peer.host].append(path)
     reached = {path.peer.host for path in paths if results.get(path.key)}
+    # A peer is cut off if several VLANs were probed and all have failed. Any one path represents the peer.
     cut_off = {
         peer: peer_paths[0]
         for peer, peer_paths in by_peer.items()
@@ -175,11 +182,14 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
         silent = [path for path in network_paths if results.get(path.key) is False]
         works = any(results.get(path.key) for path in network_paths)
         live_peers_without_vlan = sum(path.peer.host in reached for path in silent)
-        # If the VLAN reaches nobody although several peers were tried, suspect this host's switch port.
-        is_own_port = not works and (live_peers_without_vlan > 1 or len(silent) >= MAX_PEERS)
+        # If the VLAN reaches no host although several peers were tried, suspect this host's switch port.
+        suspects_local_port = not works and (live_peers_without_vlan > 1 or len(silent) >= MAX_PEERS)
         for path in silent:
             yield _missing_vlan(
-                path, reaches_others=works, is_own_port=is_own_port, is_cut_off=path.peer.host in cut_off
+                path,
+                reaches_others=works,
+                suspects_local_port=suspects_local_port,
+                is_cut_off=path.peer.host in cut_off,
             )
         if not silent:
             path = network_paths[0]
@@ -188,7 +198,10 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
                 f"{_describe_vlan(path)}, because no other host can reply to its probes"
             )
             view = partial(_vlan_view(path), name=_vlan_name(path))
-            yield view(health=Health.OK) if works else view(health=Health.UNCHECKED, reason=reason)
+            if works:
+                yield view(health=Health.OK)
+            else:
+                yield view(health=Health.UNCHECKED, reason=reason)
 
 
 def _vlan_view(path: VlanPath) -> partial[HealthView]:
@@ -233,26 +246,29 @@ def _dead_trunk(path: VlanPath) -> HealthView:
     )
 
 
-def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cut_off: bool) -> HealthView:
+def _missing_vlan(
+    path: VlanPath, reaches_others: bool, suspects_local_port: bool, is_cut_off: bool
+) -> HealthView:
     local = path.uplink
     peer = path.peer
     reason = (
         f"the physical LAN does not carry {_describe_vlan(path)} between hosts {local.host} and {peer.host}"
     )
-    if is_own_port:
+    if suspects_local_port:
         reason = (
             f"the physical LAN does not carry the traffic of {_describe_vlan(path)} "
             f"between host {local.host} and the "
             "other hosts"
         )
         ports = _describe_switch_port(local)
+    elif reaches_others:
+        ports = _describe_switch_port(peer)
     else:
-        ports = (
-            _describe_switch_port(peer)
-            if reaches_others
-            else f"{_describe_switch_port(peer)}, on {_describe_switch_port(local)}"
-        )
-    lost_peer = "" if is_own_port else peer.host
+        ports = f"{_describe_switch_port(peer)}, on {_describe_switch_port(local)}"
+    causes = _other_causes(path)
+    if is_cut_off:
+        causes += (_trunk_cause(path),)
+    lost_peer = "" if suspects_local_port else peer.host
     return _vlan_view(path)(
         name=f"{_vlan_name(path)} to {peer.host}",
         health=Health.DOWN,
@@ -263,7 +279,7 @@ def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cu
         ),
         ports=(local.port.name,),
         cause=vlan_cause(local.topology, path.network),
-        explained_by=(*_other_causes(path), *([_trunk_cause(path)] if is_cut_off else [])),
+        explained_by=causes,
         blocks=(
             Blockage(bridge=local.port.bridge, port=local.port.name, network=path.network, peer=lost_peer),
         ),

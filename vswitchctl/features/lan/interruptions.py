@@ -27,11 +27,7 @@ def gateway_interruptions(change: HostChange) -> Iterator[InterruptionView]:
     before = change.before.topology
     host = change.loop.host
     snapshot = change.loop.snapshot()
-    networks = {tag: name for name, tag in change.before.tags.items()}
-    served = defaultdict[str, list[AnsweredGateway]](list)
-    for gateway in snapshot.last_pass.desired.answered:
-        if gateway.owner.topology == before.name and networks.get(gateway.tag) in before.networks:
-            served[networks[gateway.tag]].append(gateway)
+    served = _served_gateways(change, snapshot)
     if change.after is None or not served:
         return
     after = infrastructure(change.after.topology)
@@ -64,6 +60,17 @@ def gateway_interruptions(change: HostChange) -> Iterator[InterruptionView]:
             )
 
 
+def _served_gateways(change: HostChange, snapshot: Snapshot) -> dict[str, list[AnsweredGateway]]:
+    """Return the gateways and floating IPs for which this host answers before the change, by network."""
+    before = change.before.topology
+    network_of_tag = {tag: name for name, tag in change.before.tags.items()}
+    served = defaultdict[str, list[AnsweredGateway]](list)
+    for gateway in snapshot.last_pass.desired.answered:
+        if gateway.owner.topology == before.name and network_of_tag.get(gateway.tag) in before.networks:
+            served[network_of_tag[gateway.tag]].append(gateway)
+    return served
+
+
 def _new_name(before: Topology, after: Topology, network: str) -> str | None:
     """Return the name of a network after the change. A renamed one is recognised by its gateway addresses."""
     if network in after.networks:
@@ -86,7 +93,8 @@ def _predict_host(after: Topology, new_name: str, seat: Seat | None, network: st
             weight = penalty(contest, candidate, seat.state(snapshot), seat.heard(snapshot))
             penalties[candidate.host] = weight or 0
         elif candidate.host in hosts:
-            hosts.remove(candidate.host)
+            hosts.remove(candidate.host)  # The host is out of the election at present.
+    # Among equal penalties, the first host in the new failover order wins.
     return min(hosts, key=lambda host: penalties.get(host, 0), default="")
 
 

@@ -63,12 +63,21 @@ REACH: Final = Fact[Mapping[SeatKey, Reach]]("networks in which the other gatewa
 SILENT_VLANS: Final = Fact("VLANs that the last health check found broken", frozenset[PathKey]())
 
 
+class _Replies(NamedTuple):
+    """The paths that worked in either round of probes or in neither, and the peers that replied in both."""
+
+    reached: set[Path]
+    failed: set[Path]
+    alive: set[str]
+
+
 class PeerProber(Worker, Watcher):
     """A thread-safe worker that publishes `REACH`."""
 
     def __init__(self, loop: LoopHandle) -> None:
         super().__init__("probes of gateway hosts", self._probe_if_due)
         self._loop = loop
+        # A seat is probed again when its inputs differ from these, or when its retry is due.
         self._inputs: dict[SeatKey, object] = {}
         self._retry_at: dict[SeatKey, float] = {}
 
@@ -103,16 +112,7 @@ class PeerProber(Worker, Watcher):
         return None if due == inf else max(0.0, due - time.monotonic())
 
     def _probe(self, seat: Seat, snapshot: Snapshot) -> Reach:
-        paths = _list_paths(seat)
-        replies = self._ask(paths, snapshot)
-        reached = {path for path, has_replied in replies.items() if has_replied}
-        # Ask everyone again, because a peer that starts or fails meanwhile would seem to lack some networks.
-        repeated = replies if len(reached) == len(paths) else self._ask(paths, snapshot)
-        peers_in_first_round = {peer for _, peer in reached}
-        peers_in_second_round = {peer for (_, peer), has_replied in repeated.items() if has_replied}
-        alive = peers_in_first_round & peers_in_second_round
-        reached |= {path for path, has_replied in repeated.items() if has_replied}
-        failed = (replies.keys() & repeated.keys()) - reached
+        reached, failed, alive = self._ask_twice(_list_paths(seat), snapshot)
         lost_networks = {network for network, _ in failed} - {network for network, _ in reached}
         isolated = self._without_next_hop(seat, lost_networks & seat.outside, snapshot)
         # The probes take time, so also count the heartbeats that have arrived meanwhile.
@@ -128,6 +128,20 @@ class PeerProber(Worker, Watcher):
             unheard=frozenset(alive & silent),
             gone=frozenset(gone),
         )
+
+    def _ask_twice(self, paths: Mapping[Path, VlanPath], snapshot: Snapshot) -> _Replies:
+        """Probe all paths, and do so again unless all of them work.
+
+        A peer that starts or fails during a single round would seem to lack some networks.
+        """
+        first = self._ask(paths, snapshot)
+        reached_first = {path for path, has_replied in first.items() if has_replied}
+        second = first if len(reached_first) == len(paths) else self._ask(paths, snapshot)
+        reached_second = {path for path, has_replied in second.items() if has_replied}
+        reached = reached_first | reached_second
+        probed_twice = first.keys() & second.keys()
+        alive = {peer for _, peer in reached_first} & {peer for _, peer in reached_second}
+        return _Replies(reached=reached, failed=probed_twice - reached, alive=alive)
 
     def _ask(self, paths: Mapping[Path, VlanPath], snapshot: Snapshot) -> dict[Path, bool]:
         ovs = snapshot.last_pass.ovs

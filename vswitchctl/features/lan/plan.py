@@ -34,8 +34,9 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[Wa
     if not separate_uplinks:
         return
     for network, lans in wires(topology).lans.items():
-        counts = Counter(lans[name] for name in separate_uplinks & lans.keys())
-        joined = sorted(name for name in separate_uplinks & lans.keys() if counts[lans[name]] > 1)
+        new_lan_of = {uplink: lan for uplink, lan in lans.items() if uplink in separate_uplinks}
+        uplinks_per_lan = Counter(new_lan_of.values())
+        joined = sorted(uplink for uplink, lan in new_lan_of.items() if uplinks_per_lan[lan] > 1)
         if joined:
             yield WarningView(
                 code="lan-shared",
@@ -67,18 +68,26 @@ def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: R
         )
 
 
+def _hosts_with_tunnels(topology: Topology) -> set[str]:
+    """Return the hosts that have a link to an overlay or to another host."""
+    places = placement(topology)
+    tunnelled = set[str]()
+    for a, b, _ in wires(topology).trunks:
+        placed_ends = [end for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
+        end_hosts = {places.get(end, "") for end in placed_ends}
+        leads_to_overlay = len(placed_ends) == 1
+        if leads_to_overlay or len(end_hosts) > 1:
+            tunnelled |= end_hosts
+    return tunnelled
+
+
 def _hosts_with_lan_and_tunnels(topology: Topology) -> frozenset[str]:
     """Return the hosts that are connected to other hosts by both tunnels and a shared physical LAN."""
     links = wires(topology)
     if not any(links.lans.values()):
         return frozenset()
     places = placement(topology)
-    tunnelled = set[str]()
-    for a, b, _ in links.trunks:
-        end_hosts = [places.get(end, "") for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
-        # A link is a tunnel if it leads to an overlay or connects two hosts.
-        if len(end_hosts) == 1 or end_hosts[0] != end_hosts[1]:
-            tunnelled.update(end_hosts)
+    tunnelled = _hosts_with_tunnels(topology)
     affected_hosts = set[str]()
     for network, lans in links.lans.items():
         hosts_by_lan = defaultdict[str, set[str]](set)

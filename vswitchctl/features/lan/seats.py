@@ -92,11 +92,11 @@ def list_seats(intent: Intent, host: str) -> Iterator[Seat]:
 
 def seats_by_network(intent: Intent, host: str) -> dict[tuple[str, str], Seat]:
     """Return this host's seat in the election of each (topology, network)."""
-    return {
-        (seat.uplink.topology, network): seat
-        for seat in list_seats(intent, host)
-        for network in seat.contests
-    }
+    seats = {}
+    for seat in list_seats(intent, host):
+        for network in seat.contests:
+            seats[seat.uplink.topology, network] = seat
+    return seats
 
 
 @derived(*GRAPH)
@@ -112,12 +112,13 @@ def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -
             continue
         contests = {}
         for network, order in orders.items():
-            lans = links.lans[network]
-            used = links.members(network).values()
-            if name in order and name in used:
-                rivals = tuple(
-                    candidates[peer] for peer in order if peer in used and lans[peer] == lans[name]
-                )
-                contests[network] = Contest(network, rivals, candidate, network in outside)
-        seats.append(Seat(places[name], contests, places, watched[name]))
+            lan_of = links.lans[network]
+            uplinks_in_use = links.members(network).values()
+            electable = [uplink for uplink in order if uplink in uplinks_in_use]
+            if name not in electable:
+                continue
+            # The uplinks on the same LAN compete with each other, including the local one.
+            rivals = tuple(candidates[uplink] for uplink in electable if lan_of[uplink] == lan_of[name])
+            contests[network] = Contest(network, order=rivals, own=candidate, translates=network in outside)
+        seats.append(Seat(uplink=places[name], contests=contests, places=places, watched=watched[name]))
     return tuple(seats)

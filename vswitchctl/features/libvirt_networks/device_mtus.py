@@ -77,9 +77,10 @@ class DeviceMtus(HostSetting[str, Mtu]):
         return wanted
 
     def read(self, wanted: Mapping[str, Mtu], inputs: SettingInputs) -> dict[str, Mtu]:
-        self._keep(_still_existing(self._originals))
+        self._replace_originals(_still_existing(self._originals))
         released = self._originals.keys() - inputs.netlink.owned.taps.keys()
         sizes = read_mtus([*wanted, *released])
+        # Report the devices that are no longer managed too, so that `apply` restores their MTUs.
         observed = {device: Mtu(sizes[device]) for device in released if device in sizes}
         for device, mtu in wanted.items():
             # A device that has just vanished needs no MTU.
@@ -93,13 +94,16 @@ class DeviceMtus(HostSetting[str, Mtu]):
         raised = dict[str, _Original]()
         for device, size in present.items():
             mtu = difference[device]
-            sizes[device] = self._originals[device].size if mtu is None else self._size_for(device, mtu, size)
-            if mtu is not None and mtu.foreign_domain:
+            if mtu is None:  # The device is no longer managed.
+                sizes[device] = self._originals[device].size
+                continue
+            sizes[device] = self._size_for(device, mtu, size)
+            if mtu.foreign_domain:
                 raised[device] = _Original(_ifindex(device), size)
-        self._keep(raised | self._originals)  # An MTU that was saved earlier wins.
+        self._replace_originals(raised | self._originals)  # An MTU that was saved earlier wins.
         failures = set_mtus(sizes)
         released = {device for device, mtu in difference.items() if mtu is None}
-        self._keep({name: old for name, old in self._originals.items() if name not in released})
+        self._replace_originals({name: old for name, old in self._originals.items() if name not in released})
         for device in sizes.keys() - failures.keys():
             LOG.info("set the MTU of device %s to %d", device, sizes[device])
         return {
@@ -121,7 +125,7 @@ class DeviceMtus(HostSetting[str, Mtu]):
         original = self._originals.get(device)
         return max(mtu.size, present if original is None else original.size)
 
-    def _keep(self, originals: dict[str, _Original]) -> None:
+    def _replace_originals(self, originals: dict[str, _Original]) -> None:
         """Replace the original MTUs, and save them if they have changed."""
         if originals == self._originals:
             return
@@ -168,10 +172,9 @@ def _ifindex(device: str) -> int:
 @derived(*GRAPH, versions=1, variants=1)
 def _nic_mtus(topology: Topology, domains: ObservedDomains) -> dict[str, Wanted[Mtu]]:
     """Return the MTU that the TAP device of each running NIC needs, unless the NIC's XML sets one."""
-    return {
-        vm.nic.device: Wanted(
-            Mtu(size, "" if vm.own_network else vm.domain.uuid), Owner(topology.name, vm.entity)
-        )
-        for vm, size in running_nic_mtus(topology, domains)
-        if not vm.nic.mtu
-    }
+    wanted = {}
+    for vm, size in running_nic_mtus(topology, domains):
+        if not vm.nic.mtu:
+            mtu = Mtu(size, foreign_domain="" if vm.own_network else vm.domain.uuid)
+            wanted[vm.nic.device] = Wanted(mtu, Owner(topology.name, vm.entity))
+    return wanted

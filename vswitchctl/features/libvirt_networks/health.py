@@ -51,14 +51,8 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
     networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
     if not networks:
         return
-    used_addresses = defaultdict[str, set[str]](set)
-    refused_vms = defaultdict[str, set[str]](set)
-    for interface in topology.endpoints().values():
-        used_addresses[interface.network].update(map(strip_prefix_length, interface.ip))
-    for member in effective(stored.joined_nics):
-        used_addresses[member.network].update(map(strip_prefix_length, member.ip.split()))
-        if member.problem.startswith(NO_ADDRESS_LEFT):
-            refused_vms[member.network].add(member.name)
+    used_addresses = _find_used_addresses(stored)
+    refused_vms = _find_refused_vms(stored)
     named_addresses = NamedAddresses(topology)
     for name in networks:
         view = partial(
@@ -86,11 +80,30 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
         )
 
 
+def _find_used_addresses(stored: Stored) -> defaultdict[str, set[str]]:
+    """Return the addresses of the declared interfaces and of the VMs that have joined, by network."""
+    used = defaultdict[str, set[str]](set)
+    for interface in stored.topology.endpoints().values():
+        used[interface.network].update(map(strip_prefix_length, interface.ip))
+    for member in effective(stored.joined_nics):
+        used[member.network].update(map(strip_prefix_length, member.ip.split()))
+    return used
+
+
+def _find_refused_vms(stored: Stored) -> defaultdict[str, set[str]]:
+    """Return the names of the VMs for which no address was left, by network."""
+    refused = defaultdict[str, set[str]](set)
+    for member in effective(stored.joined_nics):
+        if member.problem.startswith(NO_ADDRESS_LEFT):
+            refused[member.network].add(member.name)
+    return refused
+
+
 def _has_free_address(pools: NetworkPools, used_addresses: Collection[str]) -> bool:
     """Check that every subnet of the network has a free address for one more VM."""
     try:
         for pool in pools.pools:
-            pool.free(_ANY_MAC, used_addresses)
+            pool.free(_ANY_MAC, used_addresses)  # This finds a free address, or raises Conflict.
     except Conflict:
         return False
     return True

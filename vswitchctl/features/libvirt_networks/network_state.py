@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.entity_id import Section
@@ -53,12 +54,13 @@ def find_obsolete_networks(
 
 def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
     """Return the names of the domains that have a NIC in a libvirt network."""
-    return [
-        domain.name
-        for domain in domains.domains
-        if domain.uri == network.uri
-        and any((nic.type, nic.source) == ("network", network.name) for nic in domain.interfaces)
-    ]
+    users = []
+    for domain in domains.domains:
+        if domain.uri != network.uri:
+            continue
+        if any(nic.type == "network" and nic.source == network.name for nic in domain.interfaces):
+            users.append(domain.name)
+    return users
 
 
 def joining_nics(
@@ -79,16 +81,17 @@ def joining_nics(
             is_in_wanted_network = nic.type == "network" and nic.source in owner_by_name
             if is_in_wanted_network and (domain.uri, nic.source) not in foreign_networks:
                 candidates.append((domain, nic, owner_by_name[nic.source]))
-    declared, macs = _declared_nics_and_macs(documents.values() if candidates else ())
+    if not candidates:
+        return
+    declared = _find_declared(documents.values())
     for domain, nic, owner in candidates:
-        if (domain.uuid, nic.mac) in declared or (domain.name, nic.mac) in declared:
+        if (domain.uuid, nic.mac) in declared.nics or (domain.name, nic.mac) in declared.nics:
             continue
         problem = ""
-        if nic.mac in macs:
+        if nic.mac in declared.mac_users:
             tenant = documents[owner.topology].networks[Section.NETWORKS.name_of(owner.entity)].tenant
-            if any(
-                topology != owner.topology and mac_tenant != tenant for topology, mac_tenant in macs[nic.mac]
-            ):
+            users = declared.mac_users[nic.mac]
+            if any(user.topology != owner.topology and user.tenant != tenant for user in users):
                 problem = OTHER_TENANT_MESSAGE
         yield _joining_nic(owner, nic.portgroup, domain.uuid, domain.name, nic.mac, problem)
 
@@ -103,16 +106,25 @@ def _joining_nic(
     return JoiningNic(network.topology, network_name, portgroup, uuid, name, mac, problem, exact_name)
 
 
-def _declared_nics_and_macs(
-    documents: Iterable[Topology],
-) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
+class _MacUser(NamedTuple):
+    topology: str
+    tenant: str
+
+
+class _Declared(NamedTuple):
+    nics: set[tuple[str, str]]
+    """Each declared VM NIC, as the name or UUID of its domain and its MAC address."""
+    mac_users: dict[str, set[_MacUser]]
+
+
+def _find_declared(documents: Iterable[Topology]) -> _Declared:
     """Return the VM NICs in the topology files, and the owners of each declared MAC address.
 
     Addresses that vswitchctl generates are omitted, because they cannot collide with libvirt's addresses (see
     `model/document/derived_macs.py`).
     """
     nics = set[tuple[str, str]]()
-    macs = dict[str, set[tuple[str, str]]]()
+    mac_users = dict[str, set[_MacUser]]()
     for topology in documents:
         for node in topology.nodes.values():
             if not isinstance(node, EndpointNode):
@@ -122,8 +134,8 @@ def _declared_nics_and_macs(
                 nics |= {(node.domain, mac) for mac in node.nics}
                 node_macs += node.nics
             for mac in node_macs:
-                macs.setdefault(mac, set()).add((topology.name, node.tenant))
-    return nics, macs
+                mac_users.setdefault(mac, set()).add(_MacUser(topology.name, node.tenant))
+    return _Declared(nics, mac_users)
 
 
 def find_obstacle(

@@ -73,7 +73,8 @@ class Record(BaseModel):
             count = packets + 1
             reading.counts[name] = count
             counted = previous.counts.get(name, 0)
-            if count < counted or requested - age > previous.time:
+            learned_at = requested - age
+            if count < counted or learned_at > previous.time:
                 counted = 0  # The switch has learned the flow again, for example after its restart.
             self.counts[name] = self.counts.get(name, 0) + count - counted
             is_changed |= count != counted
@@ -85,7 +86,7 @@ class Record(BaseModel):
         keys = self.counts.keys() - self.names.keys()
         names = read_names() if keys else {}
         for key in keys:
-            entry = _decode_entry(bytes.fromhex(key), 0)
+            entry = _decode_entry(bytes.fromhex(key), count=0)
             self.names[key] = names.get(entry.peer, "") if entry.direction == "out" else ""
 
     def entries(self) -> tuple[AuditEntryView, ...]:
@@ -95,11 +96,18 @@ class Record(BaseModel):
         )
 
 
-def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntryView:
+def _match_fields(flow_key: bytes) -> dict[str, str]:
+    """Return the match of a flow as text, by the name of each field."""
     match = {}
     for term in describe(Flow(flow_key, b"")).match_text.split(","):
         name, _, value = term.partition("=")
         match[name] = value
+    return match
+
+
+def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntryView:
+    """Read an entry from the match of a learned flow, whose metadata `pipeline/audit_key.py` defines."""
+    match = _match_fields(flow_key)
     key = int(match[f.METADATA.name], 0)
     ethertype = int(match[f.ETH_TYPE.name], 0)
     port = (key & PORT.mask) >> PORT.offset
@@ -111,14 +119,15 @@ def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntry
     else:
         number = int(match[f.IP_PROTO.name], 0)
         protocol = NUMBERED.get(number) or _ICMP_NAMES.get((ethertype, number), str(number))
+    has_port = protocol in PORT_PROTOCOLS and (port != 0 or denial != Denial.INVALID)
     return AuditEntryView(
         direction="in" if inbound else "out",
         peer=next(address for field, address in match.items() if field.endswith(("_src", "_dst"))),
         dns_name=dns_name,
         protocol=protocol,
-        port=port if protocol in PORT_PROTOCOLS and (port or denial != Denial.INVALID) else None,
+        port=port if has_port else None,
         icmp_type=port if protocol in ICMP_PROTOCOLS else None,
-        kind=get_args(AuditKind)[denial],
+        kind=get_args(AuditKind)[denial],  # `AuditKind` lists its names in the order of `Denial`.
         reply=bool(reply),
         count=count,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
@@ -34,22 +34,11 @@ def suggest_rules(
     dns_names = _find_dns_names(topology, record)
     rules = CurrentRules(topology, interface.acls, dns_names)
     names = PeerNames(topology, end, {entry.peer for entry in record.entries if entry.kind != "non-ip"})
-    needs = defaultdict[tuple[Place, Service], Counter[str]](Counter)
-    entries = []
-    without_rule = []
-    for entry in record.entries:
-        missing = rules.find_missing(entry)
-        entries.append(
-            entry.model_copy(update={"peer_name": names.name(entry.peer), "allowed": missing == []})
-        )
-        if missing is None:
-            without_rule.append(entry)
-        for need in missing or ():
-            needs[need][entry.peer] += entry.count
+    entries, needs, without_rule = _compare_with_rules(record, rules, names)
     covered = cover_changing_ports(needs)
     suggestions = sorted(
         _merge_needs(topology, covered.needs, names, dns_names, wide=wide),
-        key=lambda new: (new.acl, new.position, "stateful" not in new.rule, new.text),
+        key=_reading_order,
     )
     portgroup = f"{interface.network}/{interface.portgroup}" if isinstance(interface, JoinedInterface) else ""
     return AclAuditView(
@@ -66,6 +55,35 @@ def suggest_rules(
         ),
         text="".join(f"{line}\n" for line in _acl_lines(topology, suggestions)),
     )
+
+
+class _Comparison(NamedTuple):
+    entries: list[AuditEntryView]
+    """All entries, each with the name of its peer and with whether the current rules allow it."""
+    needs: defaultdict[tuple[Place, Service], Counter[str]]
+    """For each missing rule, the recorded count of each peer address that needs it."""
+    without_rule: list[AuditEntryView]
+    """The entries that no rule can allow, such as traffic that is not IP."""
+
+
+def _compare_with_rules(record: AuditRecordView, rules: CurrentRules, names: PeerNames) -> _Comparison:
+    comparison = _Comparison(entries=[], needs=defaultdict(Counter), without_rule=[])
+    for entry in record.entries:
+        missing = rules.find_missing(entry)
+        details = {"peer_name": names.name(entry.peer), "allowed": missing == []}
+        comparison.entries.append(entry.model_copy(update=details))
+        if missing is None:
+            comparison.without_rule.append(entry)
+            continue
+        for need in missing:
+            comparison.needs[need][entry.peer] += entry.count
+    return comparison
+
+
+def _reading_order(suggestion: SuggestedRuleView) -> tuple[str, int, bool, str]:
+    """Sort by ACL and position, and put stateless rules first. Only those have the key `stateful`."""
+    is_stateful = "stateful" not in suggestion.rule
+    return suggestion.acl, suggestion.position, is_stateful, suggestion.text
 
 
 def _find_dns_names(topology: Topology, record: AuditRecordView) -> dict[str, str]:
@@ -109,6 +127,7 @@ def _merge_needs(
     for (place, service), counts in needs.items():
         may_widen = wide and place.stateful and not place.overrides
         has_port = service.protocol in PORT_PROTOCOLS and service.port != CLIENT_PORTS
+        # Without its port, the service shares a key with the services that differ only in the port.
         merged_service = service._replace(port=None) if has_port else service
         uses_dns = not counts.keys().isdisjoint(dns_names) and _may_use_dns(topology, place, service)
         for address, proposed in names.cover(counts.keys(), wide=may_widen).items():
@@ -119,17 +138,23 @@ def _merge_needs(
                 peer = Peer(dns=(dns_names[address],))
             merged[place, merged_service, peer][service.port] += counts[address]
     for (place, service, peer), ports in merged.items():
-        rule = _build_rule(service, peer, (port for port in ports if port is not None))
-        if not place.stateful:
-            rule["stateful"] = False
-        yield SuggestedRuleView(
-            acl=place.acl,
-            position=place.position,
-            rule=rule,
-            text=_one_line(rule),
-            count=ports.total(),
-            overrides=place.overrides,
-        )
+        yield _build_suggestion(place, service, peer, ports)
+
+
+def _build_suggestion(
+    place: Place, service: Service, peer: Peer, port_counts: Counter[int | str | None]
+) -> SuggestedRuleView:
+    rule = _build_rule(service, peer, (port for port in port_counts if port is not None))
+    if not place.stateful:
+        rule["stateful"] = False
+    return SuggestedRuleView(
+        acl=place.acl,
+        position=place.position,
+        rule=rule,
+        text=_one_line(rule),
+        count=port_counts.total(),
+        overrides=place.overrides,
+    )
 
 
 def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dict[str, Any]:
@@ -139,13 +164,18 @@ def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dic
         rule[key] = peer.cidr or peer.named  # The peer has one DNS name at most.
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
-        bounds = (str(port).partition("-") for port in ports)
-        merged = Ranges.of((int(first), int(last or first) + 1) for first, _, last in bounds)
-        ranges = [(start, stop - 1) for start, stop in merged.pairs()]
-        rule["ports"] = [first if first == last else f"{first}-{last}" for first, last in ranges]
+        rule["ports"] = _merge_ports(ports)
     elif service.port is not None:
         rule["icmp_type"] = service.port
     return rule
+
+
+def _merge_ports(ports: Iterable[int | str]) -> list[int | str]:
+    """Join adjacent ports and ranges. For example, 80, "81-90" and 443 become "80-90" and 443."""
+    bounds = (str(port).partition("-") for port in ports)
+    merged = Ranges.of((int(first), int(last or first) + 1) for first, _, last in bounds)
+    inclusive = [(start, stop - 1) for start, stop in merged.pairs()]
+    return [first if first == last else f"{first}-{last}" for first, last in inclusive]
 
 
 class _OneLineDumper(yaml.SafeDumper):
@@ -173,7 +203,7 @@ def _acl_lines(topology: Topology, suggestions: Sequence[SuggestedRuleView]) -> 
         lines = [
             _one_line(rule.model_dump(mode="json", exclude_defaults=True)) for rule in topology.acls[acl]
         ]
-        for new in reversed(suggestions):
+        for new in reversed(suggestions):  # Inserting from the end keeps the earlier positions valid.
             if new.acl == acl:
                 note = ", overrides a specific rule" if new.overrides else ""
                 lines.insert(new.position, f"{new.text}  # new, count {new.count}{note}")
